@@ -49,7 +49,7 @@ SKIP := $$(dev/scripts/skipped-tests)
 
 .PHONY: help setup client rocksdb build run cluster install dist test test-system test-one test-long test-package \
 	lint fix record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
-	bench-sustained test-deploy \
+	bench-sustained bench-search test-deploy \
 	migration simulate seeded-bugs book screenshot ci lab-tool lab-build lab labs grade simulate-lab test-labs
 
 help: ## Show this list
@@ -215,6 +215,13 @@ bench-sustained: setup build ## Plot minutes of writes beside Kvrocks, Valkey an
 	$(BUILD) --bin $@
 	@$(WITH_PEERS) "$(BIN_DIR)/$@" $(ARGS)
 
+SEARCH_PYTHON := $(HOME)/.cache/neokv/search/python
+
+bench-search: setup build ## Compare search with faiss and Kvrocks on real embeddings: make bench-search ARGS='--only flat'
+	@python3 -m venv "$(SEARCH_PYTHON)"
+	@"$(SEARCH_PYTHON)/bin/pip" install -q --disable-pip-version-check -r tests/bench-search/requirements.txt
+	@$(WITH_PEERS) "$(SEARCH_PYTHON)/bin/python" -B tests/bench-search/bench.py "$(BIN_DIR)/neokv" $(ARGS)
+
 bench-tui: setup build ## Measure what neotui and the web console cost a busy server or cluster
 	@dev/scripts/bench-tui "$(BIN_DIR)" $(ARGS)
 
@@ -245,7 +252,7 @@ seeded-bugs: rocksdb ## Check that the simulator finds bugs that are put into th
 histories: setup rocksdb ## Simulate Raft groups with crashes and lost messages: make histories ARGS=5000..9000
 	NEOKV_HISTORIES=$(or $(ARGS),0..5000) $(CARGO) test --release --locked -p neokv-raftstore --test it whatever_happens
 
-fuzz: setup ## Fuzz the RESP and RDB parsers and every decoder for 30 s each: make fuzz ARGS='explain 600'
+fuzz: setup ## Fuzz the RESP, RDB and query parsers and every decoder for 30 s each: make fuzz ARGS='explain 600'
 	@dev/scripts/target-dir prepare fuzz
 	@CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)/fuzz" dev/fuzz/run $(ARGS)
 	@dev/scripts/target-dir save fuzz

@@ -56,6 +56,9 @@ pub const USERS: &str = "user";
 /// A namespace's section of function libraries.
 pub const LIBRARIES: &str = "library";
 
+/// A namespace's section of search indexes: the arguments of FT.CREATE, by the index's name.
+pub const INDEXES: &str = "index";
+
 /// The entry of [`Catalog::history`].
 const HISTORY: &str = "backup/history";
 

@@ -18,7 +18,7 @@
 //! | | JSON documents, the change journal, and calls between stores in protobuf |
 //! | 7 | commands of Redis 8, random counters in the journal, and stopping a namespace's writes |
 //! | | the backlog of followers, partitioned files of write-behind, and commands across Regions |
-//! | 8 | packed collections, and Region locks |
+//! | 8 | packed collections, Region locks, and search indexes |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -137,6 +137,10 @@ pub const APPEND_AS_HEARTBEAT: u32 = 8;
 /// From this level on, a transaction may lock all keys of a namespace in a Region.
 #[doc(hidden)]
 pub const REGION_LOCKS: u32 = 8;
+
+/// From this level on, every store follows the search indexes of the catalog.
+#[doc(hidden)]
+pub const SEARCH: u32 = 8;
 
 /// What `--version` prints after a program's name.
 #[doc(hidden)]

@@ -61,6 +61,7 @@
 //! | `tools` | what tools ask of a server, and its responses |
 //! | `journal` | what each log entry has done to keys |
 //! | `spanning` | the locks and records of transactions across Regions |
+//! | `search` | the rows of search indexes |
 //! | [`meta`] | what the meta servers of a cluster keep |
 //! | `audit` | who changed what |
 //! | `catalog` | what applications configure, and every store must know |
@@ -125,6 +126,8 @@ pub mod raft;
 #[doc(hidden)]
 pub mod rank;
 pub mod region;
+#[doc(hidden)]
+pub mod search;
 #[doc(hidden)]
 pub mod side;
 pub mod slot;

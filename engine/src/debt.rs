@@ -68,7 +68,8 @@ impl Engine {
             percent(excess, EXCESS_DEPTH).max(percent(bytes, self.0.shared.pending_bytes))
         };
         // Writers must not wait for a compaction that has no space: their deletes may free it.
-        let working = Family::DATA.into_iter().filter(|it| !self.0.compactions.is_waiting(*it));
+        let large = Family::DATA.into_iter().chain([Family::Default]);
+        let working = large.filter(|it| !self.0.compactions.is_waiting(*it));
         let debt = working.map(of_family).fold(0, u64::max);
         self.0.health.compaction_debt.store(debt, Ordering::Relaxed);
         debt

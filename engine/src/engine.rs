@@ -21,6 +21,7 @@
 //! What [`Engine::write_behind`] is given is in memory until it is drained. Whoever calls it can
 //! make the write again: the Raft log has it.
 
+mod changed;
 mod compactor;
 mod current_log;
 mod filters;
@@ -324,6 +325,7 @@ impl Engine {
         let _waits = self.hurry();
         let drain = |behind: &Behind<'_>| self.write_rows(behind);
         let write = |unwritten: Option<&Behind<'_>>| {
+            self.save_changes()?;
             let records = match unwritten {
                 Some(behind) => self.after_rows(behind, &changed.ranges, &records)?,
                 // After this write, a discarded range may be in use again.

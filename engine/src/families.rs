@@ -6,7 +6,8 @@
 //! | `subkey`, `zset_score` | rows of one collection side by side; read singly and as ranges | bloom of whole keys and of collections, orphan filter |
 //! | `expire` | ordered by time, read from the front | no bloom |
 //! | `raft_log` | a queue per Region: appended, read once, deleted from the front | no bloom, large memtable: most entries die there and never reach a file |
-//! | `default`, `raft_state`, `region`, `slot_stats` | a few small records | small memtables |
+//! | `default` | a few small records, and the rows of search indexes | bloom, because new terms are looked up |
+//! | `raft_state`, `region`, `slot_stats` | a few small records | small memtables |
 //!
 //! # Who writes, and what follows
 //!
@@ -86,8 +87,14 @@ const NEW_BLOOM_BITS: f64 = 16.0;
 const FILE_BYTES: u64 = 32 << 20;
 
 /// The families whose compactions may not fit a disk.
-pub(crate) const LARGE: [Family; 5] =
-    [Family::Metadata, Family::Subkey, Family::ZsetScore, Family::Expire, Family::RaftLog];
+pub(crate) const LARGE: [Family; 6] = [
+    Family::Metadata,
+    Family::Subkey,
+    Family::ZsetScore,
+    Family::Expire,
+    Family::RaftLog,
+    Family::Default,
+];
 
 /// The size of the level below level 0 in `metadata`, while the store is small.
 pub(crate) const BASE_LEVEL_BYTES: u64 = 512 << 20;
@@ -252,7 +259,7 @@ fn with_table(
         Family::RaftLog => raft_log(&mut cf, &mut table),
         Family::Default | Family::RaftState | Family::Region | Family::SlotStats => {}
     }
-    if family == Family::Metadata || has_prefix_filter(family) {
+    if matches!(family, Family::Metadata | Family::Default) || has_prefix_filter(family) {
         table.set_bloom_filter(bloom_bits, false);
     }
     memtable(&mut cf, family, shared.memtable_bytes);
@@ -279,10 +286,8 @@ pub(crate) fn memtable_bytes(family: Family, bytes: usize) -> usize {
         // Most entries die there and never reach a file.
         Family::RaftLog => (64 * MIB, bytes),
         Family::Metadata | Family::Subkey | Family::ZsetScore => (8 * MIB, bytes / 4),
-        Family::Expire => (16 * MIB, bytes / 4),
-        Family::Default | Family::RaftState | Family::Region | Family::SlotStats => {
-            (4 * MIB, bytes / 4)
-        }
+        Family::Expire | Family::Default => (16 * MIB, bytes / 4),
+        Family::RaftState | Family::Region | Family::SlotStats => (4 * MIB, bytes / 4),
     };
     size.min(most)
 }

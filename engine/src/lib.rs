@@ -48,6 +48,7 @@
 //! | `deleted`, `misses` | deleted rows that scans pass, and blocks that they read |
 //! | `read_probe` | whether a thread is waiting for a file read |
 //! | `watches`, `foreign` | for reads across Regions: whether keys change, and others' rows |
+//! | `changed` | for search indexes: which keys have changed |
 //! | `lock_index` | for transactions across Regions: which slots have locks |
 //! | [`readers`], [`rows`] | what is in memory, and who reads it |
 //! | `budget`, `source`, `stored`, `scan`, `cursor`, `read`, `fetch` | reading |
@@ -89,6 +90,8 @@ mod batch;
 mod budget;
 mod budgeted_read;
 mod cached_read;
+#[doc(hidden)]
+pub mod changed;
 mod compat;
 mod copy;
 mod cursor;

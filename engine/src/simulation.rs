@@ -65,6 +65,7 @@ places! {
     Step: "a delay before a step of a transaction",
     LostStep: "a step of a transaction without an answer",
     EarlySweep: "a sweep of a running transaction",
+    Indexing: "a stall of the search indexer",
 }
 
 /// What the servers ask of a simulation.

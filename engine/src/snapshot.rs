@@ -54,7 +54,8 @@ impl<'a> Snapshot<'a> {
     }
 
     /// The last write that it sees.
-    pub(crate) fn last_write(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn last_write(&self) -> u64 {
         self.open.at
     }
 

@@ -13,11 +13,13 @@
 //! A store's copy is *fresh* for a lease after it was last confirmed to hold every acknowledged
 //! change. Users are refused while it is not. `cluster::catalog` renews the lease.
 //!
-//! Besides settings and users it holds the libraries of [`functions`], and the namespaces that a
-//! cut-over has put behind a [`fence`]. Its keeper also hands out [`timestamps`].
+//! Besides settings and users it holds the libraries of [`functions`], search [`indexes`], and the
+//! namespaces that a cut-over has put behind a [`fence`]. Its keeper also hands out
+//! [`timestamps`].
 
 pub mod fence;
 pub(crate) mod functions;
+pub(crate) mod indexes;
 pub(crate) mod timestamps;
 
 use std::io;

@@ -73,7 +73,7 @@ use crate::server::execution::{indexer, save};
 use crate::server::feed::{keeper, poller};
 use crate::server::spanning::sweeper;
 use crate::server::tracking::feeds;
-use crate::server::{Context, ContextSource, Ports, Server, Threads, report, tls};
+use crate::server::{Context, ContextSource, Ports, Server, Threads, report, search, tls};
 use crate::state::facts::Facts;
 
 /// How often the node checks whether a Region has failed.
@@ -216,6 +216,7 @@ impl Node {
         self.tasks.push(task::spawn(feeds::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(park::watch_leaders(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
+        self.tasks.push(task::spawn(search::indexer::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(sweeper::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(keeper::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(poller::run(Arc::clone(context), stop())));

@@ -21,6 +21,7 @@ use crate::access::acl::User;
 use crate::access::quota::Quota;
 use crate::access::schema::{Grant, OPEN_NAMESPACE};
 use crate::catalog::functions::Change;
+use crate::catalog::indexes::Job;
 use crate::clients::pubsub::{Inbox, Subscriber};
 use crate::clients::{Client, ClientNames};
 use crate::error::CommandError;
@@ -68,6 +69,8 @@ pub struct Session {
     pub broadcast: Option<Notice>,
     /// The change of function libraries that the running command has asked for.
     pub(crate) library_change: Option<Box<Change>>,
+    /// The search that it has asked for.
+    pub(crate) search: Option<Box<Job>>,
     /// What the running command has yet to wait for. The lock only makes the session `Sync`.
     deferred: Mutex<Option<Deferred>>,
     /// Whether other stores may still lack messages or subscriptions of this client.
@@ -131,6 +134,7 @@ impl Session {
             tracker: None,
             broadcast: None,
             library_change: None,
+            search: None,
             deferred: Mutex::default(),
             has_unacknowledged: false,
             next_progress: None,

@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | [`feed`] | what the readers of the change journal share |
 //! | [`gate`], [`refusals`], [`relays`] | SWAPDB's gate; refusals across Regions; waits on other stores |
+//! | [`search`] | the search indexes of this store, and the cursors of aggregations |
 //! | [`shared`] | the one private struct that holds these, and all new state |
 //! | [`admin`] | the slow log, pauses, and the request to stop |
 //! | [`stats`], [`facts`] | counters, and what INFO tells |
@@ -27,6 +28,7 @@ mod refusals;
 pub(crate) mod relays;
 #[doc(hidden)]
 pub mod scripts;
+pub(crate) mod search;
 #[doc(hidden)]
 pub mod services;
 pub(crate) mod shared;

@@ -33,6 +33,10 @@ pub(crate) trait Backend: Send + Sync {
     fn region_rows(&self) -> Result<Option<RegionRows>> {
         Ok(None)
     }
+    /// The engine, if the store's files are read.
+    fn engine(&self) -> Option<&Engine> {
+        None
+    }
 }
 
 /// A walk over a range.
@@ -61,6 +65,10 @@ pub struct SstContent {
 }
 
 impl Backend for Engine {
+    fn engine(&self) -> Option<&Engine> {
+        Some(self)
+    }
+
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         Ok(Engine::get(self, family, key)?.map(|value| Bytes::copy_from_slice(&value)))
     }

@@ -124,6 +124,12 @@ impl Source {
         Source::read(Box::new(engine.clone()), engine.dir().display().to_string(), server, now_ms)
     }
 
+    /// The engine, if the store's files are read.
+    #[doc(hidden)]
+    pub fn engine(&self) -> Option<&Engine> {
+        self.backend.engine()
+    }
+
     fn offline(
         dir: &Path,
         engine: Engine,

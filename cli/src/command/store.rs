@@ -63,7 +63,7 @@ pub fn store(source: &Source) -> Summary {
 
 fn holds(family: Family) -> &'static str {
     match family {
-        Family::Default => "the store's identity",
+        Family::Default => "the store's identity, search indexes",
         Family::RaftLog => "log entries of all Regions",
         Family::RaftState => "votes and log positions",
         Family::Region => "replicas, descriptors, applied states",

@@ -1,7 +1,10 @@
 //! `verify`: whether all rows of a directory agree with each other.
 
+use neokv_encoding::family::Family;
+use neokv_encoding::search::PREFIXES;
 use neokv_inspect::scan::Report;
 use neokv_inspect::{Source, verify};
+use neokv_redis::server::tools::{IndexReport, verify_indexes};
 use serde::Serialize;
 
 use crate::output::Answer;
@@ -16,6 +19,9 @@ pub struct Verified {
     counts: Vec<Count>,
     /// Slots that no Region of this store has.
     gaps: Vec<SlotsView>,
+    /// What was left unchecked of the search indexes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    search_remark: Option<&'static str>,
     #[serde(skip)]
     problems: Vec<String>,
 }
@@ -46,15 +52,36 @@ pub fn verify(source: &Source, report: Report<'_>) -> Verified {
         ),
     ];
     let journal = ("journal", journal_rows, "heads and records of the change journal");
+    let (indexes, search_remark) = check_indexes(source);
+    let indexed = ("indexed", indexes.documents, "documents of search indexes");
     Verified {
+        search_remark,
         counts: counts
             .into_iter()
             .chain((journal_rows > 0).then_some(journal))
+            .chain((indexes.documents > 0).then_some(indexed))
             .map(|(kind, rows, remark)| Count { kind, rows: Number(rows), remark })
             .collect(),
         gaps: found.gaps.into_iter().map(SlotsView::from).collect(),
-        problems: found.problems,
+        problems: [found.problems, indexes.problems].concat(),
     }
+}
+
+/// Compares the search indexes with the keys, and says what it has left out.
+fn check_indexes(source: &Source) -> (IndexReport, Option<&'static str>) {
+    let Some(engine) = source.engine() else {
+        let has_any = matches!(source.get(Family::Default, PREFIXES), Ok(Some(_)));
+        let remark = "Search indexes were not checked; that needs --dir.";
+        return (IndexReport::default(), has_any.then_some(remark));
+    };
+    let is_behind = |id| source.progress.get(id).is_some_and(|progress| progress.lag() > 0);
+    let behind = source.regions.iter().filter(|region| is_behind(&region.id));
+    let unapplied = Vec::from_iter(behind.filter_map(|region| Some(region.descriptor()?.slots)));
+    let report = verify_indexes(engine, &unapplied);
+    let remark = "Some keys were not compared with their search indexes, because a backfill or \
+        recent writes are pending.";
+    let is_partial = report.is_partial;
+    (report, is_partial.then_some(remark))
 }
 
 impl Answer for Verified {
@@ -71,6 +98,7 @@ impl Answer for Verified {
         if !self.gaps.is_empty() {
             page.text("Some slots have no Region in this store; see neoctl slot map.");
         }
+        self.search_remark.iter().for_each(|remark| page.text(remark));
         if self.problems.is_empty() {
             page.text("All rows are consistent.");
         }

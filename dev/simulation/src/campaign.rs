@@ -13,6 +13,7 @@ use crate::feed_bugs::FEED_BUGS;
 use crate::row_bugs::ROW_BUGS;
 use crate::run::Outcome;
 use crate::scenario::{Mode, Scenario};
+use crate::search_bugs::SEARCH_BUGS;
 use crate::spanning_bugs::SPANNING_BUGS;
 
 /// From so many seeds on, a rare event or marked place that none reaches is a failure.
@@ -61,6 +62,7 @@ impl Runner {
             Mode::Plain => Some("--plain".into()),
             Mode::Feed => Some("--feed".into()),
             Mode::Spanning => Some("--spanning".into()),
+            Mode::Search => Some("--search".into()),
         };
         [Some(format!("--seed={seed}")), stores, mode, steps, only].into_iter().flatten().collect()
     }
@@ -138,6 +140,7 @@ pub fn find_bugs(part: &str) -> io::Result<bool> {
     let mut found = Vec::new();
     let all = BUGS.iter().chain(ROW_BUGS).map(|bug| (bug, Mode::Full));
     let all = all.chain(SPANNING_BUGS.iter().map(|bug| (bug, Mode::Spanning)));
+    let all = all.chain(SEARCH_BUGS.iter().map(|bug| (bug, Mode::Search)));
     let all = all.chain(FEED_BUGS.iter().map(|bug| (bug, Mode::Feed)));
     for (bug, mode) in all.filter(|(bug, _)| bug.name.contains(part)) {
         let runner = Runner { bug: Some(bug.name), mode, ..Runner::default() };

@@ -17,7 +17,7 @@
 //! | [`workloads`] | what is sent on the data path, and its checkers |
 //! | [`catalog`] | users and function libraries: their changes, and their checks |
 //! | [`faults`] | how the faults are carried out |
-//! | [`run`], [`bugs`], [`feed_bugs`], [`row_bugs`], [`spanning_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
+//! | [`run`], [`bugs`], [`feed_bugs`], [`row_bugs`], [`search_bugs`], [`spanning_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
 //!
 //! # A run
 //!
@@ -83,6 +83,7 @@
 //! | cache | a changed key is invalidated within 5 s, or the connection ends |
 //! | flush | outside cluster mode, `FLUSHDB` removes what was written before it, and nothing else |
 //! | untagged | append without hash tags, outside cluster mode: requests span Regions, and race single writes |
+//! | search | a search on any store has every acknowledged write, no expired document and no half of a transaction within a slot; `FLAT` equals brute force |
 //! | deposed | a store that is cut off serves no old value, to a command, a transaction or a script |
 //! | feed | consumers that crash and resume get every acknowledged write once, in whole units, or a justified `CHANGESLOST`; replayed, every kind of effect gives the same keys |
 //!
@@ -92,6 +93,8 @@
 //!
 //! With `--spanning` each seed runs one of append, transfers, queues, leases, flush and feed
 //! without hash tags. Steps of transactions are delayed and lost, and no lock may remain.
+//!
+//! 5% of the seeds also run `search`. With `--search` it is every seed's only workload.
 //!
 //! # Marked places
 //!
@@ -117,7 +120,8 @@
 //! lists them, each with the number of seeds within which it must be found. Those of the
 //! change feed are in `dev/simulation/src/feed_bugs.rs`, and those of requests across Regions in
 //! `dev/simulation/src/spanning_bugs.rs`. Those of packed collections and of the filters of absent
-//! keys are in `dev/simulation/src/row_bugs.rs`.
+//! keys are in `dev/simulation/src/row_bugs.rs`, and those of search indexes in
+//! `dev/simulation/src/search_bugs.rs`.
 
 #[path = "../../../tests/src/async_client.rs"]
 mod async_client;
@@ -144,6 +148,7 @@ mod recovery;
 mod row_bugs;
 mod run;
 mod scenario;
+mod search_bugs;
 mod session;
 mod spanning_bugs;
 mod system;
@@ -189,6 +194,9 @@ struct Options {
     /// Test only requests across Regions: every seed has one workload without hash tags
     #[arg(long, conflicts_with_all = ["plain", "feed", "stores"])]
     spanning: bool,
+    /// Test only search indexes: every seed has their workload, and half follow a plot for it
+    #[arg(long, conflicts_with_all = ["plain", "feed", "spanning", "stores"])]
+    search: bool,
     /// Run one seed. If it fails, find a small set of its faults that still does
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     seed: Option<u64>,
@@ -225,6 +233,7 @@ fn main() -> ExitCode {
         Options { plain: true, .. } => Mode::Plain,
         Options { feed: true, .. } => Mode::Feed,
         Options { spanning: true, .. } => Mode::Spanning,
+        Options { search: true, .. } => Mode::Search,
         _ => Mode::Full,
     };
     let runner = Runner { stores, bug: None, has_steps: options.json, mode };

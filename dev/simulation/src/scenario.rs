@@ -6,6 +6,7 @@
 mod data_path;
 mod journal;
 mod plots;
+mod search;
 mod spanning;
 
 use std::fmt;
@@ -38,6 +39,8 @@ pub enum Mode {
     Feed,
     /// One workload without hash tags, on three stores.
     Spanning,
+    /// Search indexes as the only workload.
+    Search,
 }
 
 /// A cluster and what happens to it.
@@ -186,11 +189,14 @@ impl Scenario {
             }
             if mode == Mode::Full && matches!(seed % 40, 2 | 10 | 22 | 30 | 31) {
                 scenario.add_untagged();
+            } else if mode == Mode::Full && seed % 20 == 16 {
+                scenario.add_search();
             }
         }
         match mode {
             Mode::Full => scenario.draw_journal(rng),
             Mode::Plain => {}
+            Mode::Search => scenario.draw_search(seed, rng),
             Mode::Feed => scenario.draw_feed(seed, rng),
             Mode::Spanning => scenario.draw_spanning(seed, rng),
         }

@@ -65,13 +65,16 @@ use crate::{
     layout::{Field, Reader, Result, Trace},
     marker, meta,
     metadata::{self, KeyType},
-    raft, region, slot, slot_stats, snapshot, stream, synced, v1,
+    raft, region, search, slot, slot_stats, snapshot, stream, synced, v1,
 };
 
 /// Evidence in bits of a slot that is the one the key hashes to: one of 2^14.
 const SLOT_OF_KEY: i32 = 14;
 
 const RAW: Format = Format { name: "raw bytes", why: "no known format matches" };
+const SEARCH_KEY: Format =
+    Format { name: "search key", why: "a row that this store derives from its keys" };
+const SEARCH_VALUE: Format = Format { name: "search value", why: "its form depends on the key" };
 const RAW_FIELD: &Field = &Field::new("bytes", "no known format matches");
 const PART_FIELD: &Field = &Field::new(
     "value",
@@ -86,6 +89,7 @@ const MESSAGE_FIELD: &Field =
 /// Explains a key of a family.
 pub fn key(family: Family, bytes: &[u8]) -> Explained {
     match family {
+        Family::Default if search::is_row(bytes) => record(&SEARCH_KEY, bytes, search::read_key).0,
         Family::Default => {
             let format = Format { name: "default key", why: "store-level records" };
             record(&format, bytes, key::read_default).0
@@ -180,6 +184,9 @@ fn checked(mut explained: Explained, key: Option<(u16, &[u8])>) -> Explained {
 /// as raw bytes.
 pub fn value(family: Family, key: &[u8], value: &[u8]) -> Explained {
     match family {
+        Family::Default if search::is_row(key) => {
+            record(&SEARCH_VALUE, value, |r| search::read_value(r, key)).0
+        }
         Family::Default => match key::decode_default(key) {
             Ok(DefaultKey::Identity) => store_identity(value),
             Ok(DefaultKey::Behind | DefaultKey::Ingest { .. }) => empty(value),

@@ -80,6 +80,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 use neokv_encoding::family::Family;
 use parking_lot::{Condvar, Mutex, RwLock};
 
+use crate::changed::{ChangedKeys, Prefix};
 use crate::families;
 use crate::lock_index::LockIndex;
 use crate::range::{Direction, KeyRange};
@@ -174,6 +175,8 @@ pub(crate) struct RowTable {
     pub(crate) doorkeeper: Doorkeeper,
     /// Locked after `order`, and before any shard.
     pub(crate) watches: Arc<Mutex<Watches>>,
+    /// Likewise.
+    pub(crate) changed: ChangedKeys,
     pub(crate) locks: Arc<LockIndex>,
     /// Whether a string of the older format was stored since the store opened.
     has_written_older_string: AtomicBool,
@@ -239,6 +242,7 @@ impl RowTable {
             triggered: Condvar::new(),
             ranges: Ranges::new(),
             watches: Arc::default(),
+            changed: ChangedKeys::default(),
             locks: Arc::default(),
             doorkeeper: Doorkeeper::new(bounds.rows),
             has_written_older_string: AtomicBool::new(false),
@@ -387,6 +391,7 @@ impl RowTable {
         if order.dirty_bytes > self.dirty_trigger() {
             self.triggered.notify_one();
         }
+        self.queue_keys(batches, at);
         let mut watches = self.watches.lock();
         if !watches.is_empty() {
             for pending in &*batches {
@@ -397,6 +402,22 @@ impl RowTable {
         self.published.store(at, Ordering::Release);
         drop((watches, order));
         self.forget_replaced(batches);
+    }
+
+    /// Queues the followed keys of a write that is about to be published.
+    #[inline]
+    fn queue_keys(&self, batches: &[Pending], at: u64) {
+        self.changed.note(|queue| {
+            for pending in batches {
+                self.each_pending(pending, |family, key, _| queue.add_row(family, key, at));
+            }
+        });
+    }
+
+    /// Follows these prefixes from the next write on.
+    pub(crate) fn follow(&self, prefixes: Vec<Prefix>) {
+        let _between_writes = self.order.lock();
+        self.changed.follow(prefixes);
     }
 
     /// Forgets what batches that were published have replaced, as far as nobody reads it.

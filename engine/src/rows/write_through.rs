@@ -69,6 +69,11 @@ impl RowTable {
         self.through.store(at, Ordering::SeqCst);
         // A watch that begins from here on cannot read before the gate opens.
         self.watches.lock().touch_all();
+        self.queue_keys(batches, at);
+        self.changed.note(|queue| {
+            changed.rows.iter().for_each(|(family, key, _)| queue.add_row(*family, key, at));
+            queue.add_ranges(&changed.ranges, at);
+        });
         for (family, key, _) in changed.rows.iter().filter(|(_, _, value)| value.is_some()) {
             self.note_direct(*family, key);
         }
@@ -156,6 +161,7 @@ impl RowTable {
         let _no_read_opens = self.gate.write();
         self.watches.lock().touch_all();
         order.last += 1;
+        self.changed.note(|queue| queue.add_ranges(ranges, order.last));
         self.through.store(order.last, Ordering::SeqCst);
         let mut unreleased = self.unreleased.lock();
         let mut gone = HashSet::new();

@@ -94,6 +94,7 @@ impl Engine {
         self.0.rows.forget(cleared);
         drop(waits);
         self.index_locks()?;
+        self.save_changes()?;
         finish.delete(Family::Default, &mark);
         self.write_log(finish, Durability::Synced)
     }

@@ -117,6 +117,12 @@ pub trait Traffic: Send + Sync {
         None
     }
 
+    /// The lag of its search indexes in milliseconds, and the percent of them left to backfill.
+    #[doc(hidden)]
+    fn index_backlog(&self) -> (u64, u32) {
+        (0, 0)
+    }
+
     /// Why the server should get no clients, one line each.
     #[doc(hidden)]
     fn not_ready(&self) -> Vec<String> {

@@ -201,7 +201,10 @@ impl<'a> Session<'a> {
         let stats = self.store.flow_stats();
         let (cause, rate) = stats.limit.map_or(("", 0), |limit| (limit.cause.name(), limit.rate));
         let expiry_lag_ms = u64::try_from(stats.expiry_lag.as_millis()).unwrap_or(u64::MAX);
-        proto::WriteFlow { cause: cause.to_owned(), rate, shed: stats.refused, expiry_lag_ms }
+        let (index_lag_ms, backfill_percent_left) =
+            self.traffic().map_or((0, 0), |traffic| traffic.index_backlog());
+        let (cause, shed) = (cause.to_owned(), stats.refused);
+        proto::WriteFlow { cause, rate, shed, expiry_lag_ms, index_lag_ms, backfill_percent_left }
     }
 
     fn pause_writes(&mut self, limit: Duration) {

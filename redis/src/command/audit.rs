@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use neokv_encoding::audit::{Actor, Record};
-use neokv_encoding::catalog::{Catalog, LIBRARIES, SETTINGS, USERS};
+use neokv_encoding::catalog::{Catalog, INDEXES, LIBRARIES, SETTINGS, USERS};
 
 use super::table;
 use crate::access::acl::DEFAULT;
@@ -33,8 +33,11 @@ pub(super) fn records(actor: &Actor, old: &Catalog, new: &Catalog) -> Vec<Record
     for (name, value) in new.section(SETTINGS).filter(|it| settings.get(it.0) != Some(&it.1)) {
         changes.push(("config set", format!("{name}={}", String::from_utf8_lossy(value))));
     }
-    let kinds =
-        [(USERS, "acl setuser", "acl deluser"), (LIBRARIES, "function load", "function delete")];
+    let kinds = [
+        (USERS, "acl setuser", "acl deluser"),
+        (LIBRARIES, "function load", "function delete"),
+        (INDEXES, "ft.create", "ft.dropindex"),
+    ];
     for (section, put, remove) in kinds {
         for (name, value) in new.entries(namespace, section) {
             let detail = match old.get(namespace, section, name) {

@@ -142,8 +142,9 @@ fn list(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         [] => Box::new(|_| true),
         [filter, by, value] if args::is(filter, "filterby") => {
             if args::is(by, "module") {
-                let is_json = value == super::module::JSON_NAME;
-                Box::new(move |command| is_json && categories(command).any(|it| it == "@json"))
+                let module = super::module::MODULES.iter().find(|it| value == it.name);
+                let category = module.map(|module| module.category);
+                Box::new(move |command| categories(command).any(|it| Some(it) == category))
             } else if args::is(by, "aclcat") {
                 Box::new(|command| {
                     categories(command)

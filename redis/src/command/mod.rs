@@ -11,6 +11,7 @@
 //! | [`acl`] | ACL, and the checks of a user's rules |
 //! | `latency`, `module` | LATENCY and MODULE |
 //! | `save` | SAVE, BGSAVE and LASTSAVE |
+//! | `search` | FT.CREATE, FT.SEARCH and their relatives |
 //! | `timestamp` | TIMESTAMP |
 //! | [`import`] | IMPORTMODE |
 //! | `catalog`, `audit` | how commands change users and function libraries; who has done so |
@@ -40,6 +41,7 @@ mod reference;
 pub mod replication;
 pub(crate) mod save;
 pub mod script;
+mod search;
 pub(crate) mod sentinel;
 pub(crate) mod shown;
 pub mod table;

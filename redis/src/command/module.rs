@@ -1,5 +1,5 @@
-//! MODULE. Nothing can be loaded, but JSON is listed as the module that it is in Redis, because
-//! tools look for that before they send a JSON command.
+//! MODULE. Nothing can be loaded, but JSON and search are listed as the modules that they are in
+//! Redis, because tools look for those before they send their commands.
 
 use neokv_encoding::level;
 use neokv_resp::Reply;
@@ -8,11 +8,23 @@ use super::container::subcommand_help;
 use super::declare::{SessionCx, session, specs};
 use super::{Args, CommandResult, CommandSpec};
 
-pub(super) const JSON_NAME: &str = "ReJSON";
+/// A family of commands that is a module in Redis.
+pub(super) struct Module {
+    pub(super) name: &'static str,
+    /// The ACL category of its commands.
+    pub(super) category: &'static str,
+    /// The format level from which it is available.
+    pub(super) level: u32,
+}
+
+pub(super) const MODULES: [Module; 2] = [
+    Module { name: "ReJSON", category: "@json", level: level::JSON },
+    Module { name: "search", category: "@search", level: level::SEARCH },
+];
 
 /// Release 8.0.4, whose filters and JSON.DEL are those of NeoKV. Later ones have options that it
 /// lacks.
-pub(super) const JSON_VERSION: i64 = 80004;
+pub(super) const VERSION: i64 = 80004;
 
 /// The commands of this file.
 pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
@@ -22,9 +34,9 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
             "module|help", 2, session!(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
                 "List the MODULE subcommands.";
             "module|list", 2, session!(list), [Admin NoScript], "4.0.0", "O(1)",
-                "List the built-in JSON commands as the module ReJSON.",
+                "List the built-in JSON and search commands as modules.",
                 tips: &["nondeterministic_output_order"],
-                help: &["LIST", "    Lists the built-in JSON commands as the module ReJSON."];
+                help: &["LIST", "    Lists the built-in JSON and search commands as modules."];
         },
         +unsupported: "ERR unknown subcommand: modules are not supported, only MODULE LIST";
 };
@@ -35,14 +47,15 @@ fn list(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
 
 /// The modules whose commands this connection can use, for MODULE LIST and HELLO.
 pub(super) fn available(cx: &SessionCx<'_>) -> Reply {
-    if cx.session.client.is_for_sentinel || cx.host.services().level.get() < level::JSON {
-        return Reply::Array(Vec::new());
-    }
-    let fields = [
-        ("name", Reply::bulk(JSON_NAME)),
-        ("ver", Reply::Integer(JSON_VERSION)),
-        ("path", Reply::bulk("")),
-        ("args", Reply::Array(Vec::new())),
-    ];
-    Reply::Array(vec![Reply::Map(fields.map(|(name, value)| (Reply::bulk(name), value)).into())])
+    let level = if cx.session.client.is_for_sentinel { 0 } else { cx.host.services().level.get() };
+    let describe = |module: &Module| {
+        let fields = [
+            ("name", Reply::bulk(module.name)),
+            ("ver", Reply::Integer(VERSION)),
+            ("path", Reply::bulk("")),
+            ("args", Reply::Array(Vec::new())),
+        ];
+        Reply::Map(fields.map(|(name, value)| (Reply::bulk(name), value)).into())
+    };
+    Reply::Array(MODULES.iter().filter(|module| level >= module.level).map(describe).collect())
 }

@@ -24,6 +24,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("sorted-set", "Sorted sets"),
     ("stream", "Streams"),
     ("json", "JSON"),
+    ("ft", "Search"),
     ("bitmap", "Bitmaps"),
     ("hyperloglog", "HyperLogLog"),
     ("geo", "Geospatial indexes"),

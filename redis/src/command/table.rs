@@ -31,6 +31,7 @@ const TABLES: &[&[CommandSpec]] = &[
     super::timestamp::SPECS,
     super::import::SPECS,
     super::save::SPECS,
+    super::search::SPECS,
 ];
 
 static ROWS: LazyLock<Rows> = LazyLock::new(|| Rows::new(TABLES));
@@ -173,8 +174,9 @@ mod tests {
             let is_evaluated = matches!(command.handler, Handler::Write(_));
             assert_eq!(command.spec().events.is_some(), is_evaluated, "the events of {name}");
             assert!(!(command.has(Flag::Write) && command.has(Flag::ReadOnly)), "{name}");
-            // SWAPDB changes what clients see without going through the log.
-            let changes_more = name == "swapdb" || command.is(Role::ChangesLibraries);
+            // These change what clients see without going through the log.
+            let changes_catalog = ["swapdb", "ft.create", "ft.dropindex"].contains(&name);
+            let changes_more = changes_catalog || command.is(Role::ChangesLibraries);
             assert_eq!(command.is_write() || changes_more, command.has(Flag::Write), "{name}");
             assert_eq!(
                 matches!(command.handler, Handler::Container),

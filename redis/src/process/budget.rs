@@ -78,6 +78,8 @@ pub(crate) struct Shares {
     pub(crate) tracking: usize,
     /// The pages of the change feed.
     pub(crate) feed: usize,
+    /// The cache of vector graphs.
+    pub(crate) graphs: usize,
     /// The slow log.
     pub(crate) slow_log: usize,
     /// The cached scripts of all namespaces.
@@ -109,6 +111,7 @@ impl Shares {
             outbox: (memory / 10).min(64 * MIB),
             watches: memory / 20,
             tracking: memory / 20,
+            graphs: memory / 16,
             feed: (memory / 50).min(32 * MIB),
             slow_log: memory / 100,
             script_cache: memory / 20,

@@ -37,6 +37,7 @@ use crate::session::tracking::Tracking;
 use crate::state::admin::Admin;
 use crate::state::feed::Feed;
 use crate::state::scripts::Scripts;
+use crate::state::search::{self, Indexes};
 use crate::state::services::Services;
 use crate::state::shared::State;
 use crate::state::stats::ServerStats;
@@ -180,6 +181,17 @@ impl Context {
         !self.schema.is_loading() && self.services.admin.pause.holds(true).is_none()
     }
 
+    /// How the search indexes stood after the last pass.
+    pub(crate) fn index_status(&self) -> search::Status {
+        *self.services.state().indexes.status.lock()
+    }
+
+    /// At most how long a queued key has waited for the indexer.
+    pub(crate) fn index_lag(&self) -> Duration {
+        let since = self.index_status().current_at.map_or(self.started, |it| it.into_std());
+        if self.engine.changed_keys().is_empty() { Duration::ZERO } else { since.elapsed() }
+    }
+
     /// Bytes that one command or transaction may write.
     pub(crate) fn command_bytes(&self) -> u64 {
         self.store.machine().bounds().command_bytes
@@ -202,6 +214,7 @@ impl Context {
                 .fenced
                 .store(crate::catalog::fence::namespaces(catalog).into());
             context.services.scripts.learn_libraries(catalog);
+            context.services.state().indexes.wake.notify_one();
         });
     }
 
@@ -226,6 +239,7 @@ fn services(source: &ContextSource, schema: &Schema, shares: &Shares) -> Service
         tenants: Arc::new(Tenants::new(Arc::clone(&schema.quotas), schema.databases(), shares)),
         tracking: Tracking::new(store.changes(), schema.databases(), shares.tracking),
         feed: Arc::new(Feed::new(shares.feed)),
+        indexes: Indexes::new(shares),
         ..State::default()
     };
     state.feed.configure_from(&settings.options());

@@ -6,7 +6,7 @@
 //! | work | enters by | its limit |
 //! | --- | --- | --- |
 //! | a command or an unattended write: a [`Task`] | [`drive`] | its batch's [`RouteWait`] |
-//! | a step of a request across Regions | [`Deadline::repeat`] | its request's [`Deadline`] |
+//! | a search, or a step of a request across Regions | [`Deadline::repeat`] | its request's [`Deadline`] |
 //!
 //! The [feed](super::feed) follows Regions without a limit, so it waits by itself.
 

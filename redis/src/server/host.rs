@@ -121,6 +121,13 @@ impl Traffic for Context {
         tools::answer(self, Question::Journal(Bytes::copy_from_slice(request))).ok()
     }
 
+    fn index_backlog(&self) -> (u64, u32) {
+        let status = self.index_status();
+        let slots = status.indexes.max(1) * u64::from(neokv_encoding::slot::SLOTS);
+        let left = u32::try_from((status.stale_slots * 100).div_ceil(slots)).unwrap_or(100);
+        (u64::try_from(self.index_lag().as_millis()).unwrap_or(u64::MAX), left)
+    }
+
     fn not_ready(&self) -> Vec<String> {
         let reasons = self.services.admin.readiness.reasons(&self.schema);
         reasons.iter().map(ToString::to_string).collect()

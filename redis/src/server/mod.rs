@@ -53,6 +53,7 @@
 //! | [`pipeline`], [`exchange`] | takes a connection's commands through these stages, in order |
 //! | [`request`], [`responder`] | what a stage is given, and how its outcome is answered |
 //! | [`spanning`] | requests whose keys are in several Regions |
+//! | [`search`] | keeping search indexes current, and searching them on several stores |
 //! | [`tracking`] | client-side caching: what a connection reads, and its invalidations |
 //! | [`feed`] | the change feed, and the upkeep of its journal |
 //! | [`tools`] | what `neoctl` asks: restores, cut-overs, locks and the feed |
@@ -77,6 +78,7 @@ pub mod report;
 mod request;
 mod responder;
 pub mod routing;
+pub(crate) mod search;
 pub(crate) mod spanning;
 #[cfg(test)]
 mod tests;

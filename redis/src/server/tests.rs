@@ -22,6 +22,7 @@ mod pubsub;
 mod ranks;
 mod relays;
 mod scripts;
+mod search;
 mod sentinel;
 mod setups;
 mod snapshots;

@@ -12,6 +12,7 @@ use super::feed::Feed;
 use super::gate::Gate;
 use super::refusals::Refusals;
 use super::relays::Relays;
+use super::search::Indexes;
 use crate::access::tenants::Tenants;
 use crate::session::tracking::Tracking;
 
@@ -24,6 +25,7 @@ pub(crate) struct State {
     pub(crate) tracking: Arc<Tracking>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) relays: Relays,
+    pub(crate) indexes: Indexes,
     /// The namespaces that have a [write fence](crate::catalog::fence).
     pub(crate) fenced: ArcSwap<Vec<u32>>,
     pub(crate) gate: Gate,

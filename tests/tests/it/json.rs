@@ -20,7 +20,7 @@ fn run_clients(address: &str, mode: &str) {
     let mut clients =
         vec![(installed("python/bin/python"), source("redis_py_json.py")), ("node".into(), module)];
     if short_or_long(false, true) {
-        clients.push((installed("om/python/bin/python"), source("om/models.py")));
+        clients.push((installed("search/python/bin/python"), source("search/models.py")));
     }
     for (program, script) in clients {
         let url = format!("redis://{address}");

@@ -21,6 +21,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["neokv-encoding", "neokv-engine", "neokv-net", "neokv-options", "neokv-raftstore"],
     ),
     ("neokv-script", &["neokv-resp"]),
+    ("neokv-search", &["neokv-encoding", "neokv-resp"]),
     // Not neokv-script: apply must never run Lua.
     (
         "neokv-commands",
@@ -31,6 +32,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "neokv-commands",
             "neokv-script",
+            "neokv-search",
             "neokv-rdb",
             "neokv-encoding",
             "neokv-engine",

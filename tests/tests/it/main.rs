@@ -102,6 +102,8 @@ mod replicas;
 #[cfg(test)]
 mod scenario;
 #[cfg(test)]
+mod search;
+#[cfg(test)]
 mod secret_rotation;
 #[cfg(test)]
 mod sentinel;

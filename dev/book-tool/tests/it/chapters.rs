@@ -17,7 +17,7 @@ macro_rules! pages {
 pages! {
     setup one_set raft openraft regions reads membership split_merge meta tso lsm engine encoding
     format_changes strings hashes_sets lists sorted_sets streams resp expiry transactions operating
-    spanning changes tenants disk latency testing adding_a_command adding_a_type
+    spanning changes search tenants disk latency testing adding_a_command adding_a_type
 }
 
 pub fn path(name: &str) -> String {

@@ -23,14 +23,15 @@ const FLAGS: [(&str, u8); 8] = [
 ];
 
 /// A delayed snapshot may cost a quorum for seconds, an empty cache hides stale rows, and overload
-/// leaves fewer writes to check. The others need transactions across Regions.
-const ONLY_IN_PLOTS: [Place; 6] = [
+/// leaves fewer writes to check. The others need transactions across Regions, or an index.
+const ONLY_IN_PLOTS: [Place; 7] = [
     Place::Received,
     Place::Eviction,
     Place::Overload,
     Place::Step,
     Place::LostStep,
     Place::EarlySweep,
+    Place::Indexing,
 ];
 
 /// A module of [`crate::workloads`].
@@ -45,6 +46,7 @@ pub enum Workload {
     Flush,
     Deposed,
     Feed,
+    Search,
     /// [`Workload::Append`] without hash tags.
     Untagged,
 }
@@ -91,7 +93,9 @@ impl DataPath {
     /// Whether the run spends its time on the workloads: on several, or on one of a mode.
     pub fn is_busy(&self) -> bool {
         let others = self.workloads.iter().filter(|it| **it != Workload::Feed);
-        self.spans || others.count() > 1 || self.workloads == [Workload::Feed]
+        self.spans
+            || others.count() > 1
+            || matches!(self.workloads[..], [Workload::Feed | Workload::Search])
     }
 }
 

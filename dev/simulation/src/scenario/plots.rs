@@ -53,6 +53,8 @@ pub enum Plot {
     LostAnswers,
     /// The feed takes its time from a Region that is ahead, and that no transaction touches.
     SkewedFeed,
+    /// Stores crash while their search indexers are behind.
+    StalledIndexers,
 }
 
 impl Plot {
@@ -99,6 +101,7 @@ impl Scenario {
         self.faults.clear();
         match plot {
             Plot::RestlessMeta => self.restless_meta(rng),
+            Plot::StalledIndexers => self.stalled_indexers(rng),
             Plot::LostQuorum => self.lost_quorum(rng),
             Plot::SlowSnapshots => self.slow_snapshots(rng),
             Plot::Reshaping => {

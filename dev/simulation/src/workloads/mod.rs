@@ -11,6 +11,7 @@
 //! | [`cache`] | a client's cache is invalidated in time |
 //! | [`flush`] | FLUSHDB removes what was written before it, and nothing else; KEYS sees one instant |
 //! | [`feed`] | the change feed has every acknowledged write once, and replays to the keyspace |
+//! | [`search`] | a search on any store sees every acknowledged write |
 
 mod append;
 mod cache;
@@ -20,6 +21,7 @@ mod flush;
 mod leases;
 mod model;
 mod queues;
+mod search;
 mod transfers;
 
 use std::time::Duration;
@@ -79,6 +81,7 @@ async fn run_one(workload: Workload, scenario: &Scenario) -> Checked {
         Workload::Cache => cache::run(scenario).await,
         Workload::Flush => flush::run(scenario).await,
         Workload::Feed => feed::run(scenario).await,
+        Workload::Search => search::run(scenario).await,
         Workload::Deposed => deposed::run(scenario).await,
     }
 }

@@ -13,6 +13,7 @@
 //! * [`path`] parses a path, and [`search`] finds its matches, with [`compare`] and [`regex`].
 //! * [`locate`] follows static paths, any number in one pass, and [`multi_set`] writes them so.
 //! * [`query`] limits the work of a command, and [`imported`] what an import may repeat.
+//! * [`indexed`] reads what a search index asks for.
 //! * [`edit`] turns a write into a [`splice`], which is all that apply runs.
 
 mod arrays;
@@ -20,6 +21,7 @@ mod compare;
 mod edit;
 mod get;
 mod imported;
+pub(super) mod indexed;
 mod input;
 mod locate;
 mod multi_set;

@@ -18,6 +18,8 @@ pub mod bitmap;
 pub mod blocking;
 mod call_keys;
 pub mod declare;
+#[doc(hidden)]
+pub mod documents;
 pub mod dump;
 pub mod expiry;
 pub mod geo;

@@ -1,5 +1,6 @@
 //! Everything that a user may do.
 
+use bytes::Bytes;
 use neokv_commands::command::Args;
 use neokv_commands::command::declare::{Command, CommandSpec, CommandTable, Role};
 use neokv_commands::command::import::{Inner, inner_commands};
@@ -71,6 +72,16 @@ impl Permissions {
             denial = denial.max(other);
         }
         Err(denial)
+    }
+
+    /// Whether a call may use a search index with these prefixes, and may also delete its keys.
+    pub(crate) fn allow_prefixes(
+        &self,
+        call: (&Command, &Args),
+        prefixes: &[Bytes],
+        writes: bool,
+    ) -> bool {
+        self.selectors().any(|selector| selector.allows_prefixes(call, prefixes, writes))
     }
 
     /// Whether a subscription may go on.

@@ -281,7 +281,8 @@ impl Selector {
         // Function libraries are written without any key.
         let writes_all = command.has(Flag::Write)
             && command.keys.is_empty()
-            && command.group != CommandGroup::Scripting;
+            && command.group != CommandGroup::Scripting
+            && !command.is(Role::UsesIndexes);
         if writes_all && !self.has_all_keys(WRITE) {
             return Err(Denial::AllKeys);
         }
@@ -315,6 +316,19 @@ impl Selector {
             }
         }
         if is_broadcast && !has_prefix { Err(Denial::AllKeys) } else { Ok(()) }
+    }
+
+    /// Whether it allows a call, and to read or also write every key with one of these prefixes.
+    pub(super) fn allows_prefixes(
+        &self,
+        call: (&Command, &Args),
+        prefixes: &[Bytes],
+        writes: bool,
+    ) -> bool {
+        let is_covered =
+            |needed, prefix: &Bytes| self.keys_with(needed).any(|glob| glob.covers(prefix));
+        self.allows_command(call.0, call.1)
+            && prefixes.iter().all(|it| is_covered(READ, it) && (!writes || is_covered(WRITE, it)))
     }
 
     fn check_channels(&self, command: &CommandSpec, args: &Args) -> Result<(), Denial> {

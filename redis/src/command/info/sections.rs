@@ -9,7 +9,7 @@ use std::time::Duration;
 use neokv_raftstore::flow::FlowStats;
 
 use super::constant;
-use crate::command::module::{JSON_NAME, JSON_VERSION};
+use crate::command::module::{MODULES, VERSION};
 use crate::command::{Args, args};
 use crate::config::{OptionValue, Settings};
 use crate::process::identity::NodeIdentity;
@@ -103,9 +103,11 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
             out.put("used_cpu_sys_children", format_args!("{:.6}", activity.children_cpu.system));
             out.put("used_cpu_user_children", format_args!("{:.6}", activity.children_cpu.user));
         }
-        "Modules" if activity.has_json => {
+        "Modules" => {
             let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
-            out.put("module", format_args!("name={JSON_NAME},ver={JSON_VERSION},{rest}"));
+            for module in MODULES.iter().filter(|it| activity.level >= it.level) {
+                out.put("module", format_args!("name={},ver={VERSION},{rest}", module.name));
+            }
         }
         "Persistence" => saves(activity, out),
         "Stats" => stats_activity(activity, out),

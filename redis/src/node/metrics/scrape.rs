@@ -68,6 +68,45 @@ const SPANNING_METRICS: &[Metric<Context>] = &[
     },
 ];
 
+/// The metrics of search indexes.
+const SEARCH_METRICS: &[Metric<Context>] = &[
+    Metric {
+        name: "neokv_search_indexes",
+        help: "Search indexes on this server.",
+        read: Read::WholeGauge(|it| it.index_status().indexes),
+    },
+    Metric {
+        name: "neokv_search_documents",
+        help: "Documents in this server's search indexes.",
+        read: Read::WholeGauge(|it| it.index_status().documents),
+    },
+    Metric {
+        name: "neokv_search_invalid_documents",
+        help: "Times that one of these indexes has left a document out; FT.INFO has the cause.",
+        read: Read::WholeGauge(|it| it.index_status().failures),
+    },
+    Metric {
+        name: "neokv_search_queued_keys",
+        help: "Changed keys that wait for the indexer.",
+        read: Read::WholeGauge(|it| it.engine.changed_keys().len() as u64),
+    },
+    Metric {
+        name: "neokv_search_lag_seconds",
+        help: "Upper bound on how long a queued key has waited; 0 if none is queued.",
+        read: Read::Gauge(|it| it.index_lag().as_secs_f64()),
+    },
+    Metric {
+        name: "neokv_search_stale_slots",
+        help: "Slots that a backfill has not reached yet, summed over the indexes.",
+        read: Read::WholeGauge(|it| it.index_status().stale_slots),
+    },
+    Metric {
+        name: "neokv_search_throttled_writes_total",
+        help: "Batches of writes that have waited for the indexer.",
+        read: Read::Counter(|it| it.services.state().indexes.throttled.load(Ordering::Relaxed)),
+    },
+];
+
 /// The metrics of the change journal and its readers.
 const FEED_METRICS: &[Metric<Report>] = &[
     Metric {
@@ -102,6 +141,7 @@ const FEED_METRICS: &[Metric<Report>] = &[
 pub fn tables() -> [(&'static str, Vec<Description>); 4] {
     let of_commands = COMMAND_METRICS.iter().map(Metric::describe);
     let of_commands = of_commands.chain(SPANNING_METRICS.iter().map(Metric::describe));
+    let of_commands = of_commands.chain(SEARCH_METRICS.iter().map(Metric::describe));
     let of_feed = FEED_METRICS.iter().map(Metric::describe);
     [
         ("Every server", server::METRICS.iter().map(Metric::describe).collect()),
@@ -139,6 +179,7 @@ fn page(context: &Context, certificates: &Certificates) -> String {
     server::page(&context.store, certificates, &context.schema.catalog().current())
         + &table::render(COMMAND_METRICS, &context.stats)
         + &table::render(SPANNING_METRICS, context)
+        + &table::render(SEARCH_METRICS, context)
         + &table::render(FEED_METRICS, &context.services.feed().report())
 }
 

@@ -72,6 +72,12 @@ const UNSUPPORTED: &[(&str, &str)] = &[
         "Redis replication is not supported; copy data with neoctl import or neoctl export",
         "psync replicaof slaveof",
     ),
+    (
+        "this search command is not supported; see docs/search.md",
+        "ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.config ft.dictadd ft.dictdel \
+         ft.dictdump ft.explain ft.explaincli ft.hybrid ft.profile ft.spellcheck ft.sugadd \
+         ft.sugdel ft.sugget ft.suglen ft.syndump ft.synupdate ft.tagvals",
+    ),
 ];
 
 /// Finds the command that `args` calls and checks whether it may run.

@@ -32,6 +32,10 @@ impl Deadline {
     /// With the write timeout ahead.
     pub(crate) fn new(context: Arc<Context>) -> Deadline {
         let end = Instant::now() + context.settings.config.write_timeout;
+        Deadline::until(context, end)
+    }
+
+    pub(crate) fn until(context: Arc<Context>, end: Instant) -> Deadline {
         let (reserve, clients, has_waited) = Default::default();
         Deadline { context, end, reserve, clients, has_waited }
     }

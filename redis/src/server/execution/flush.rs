@@ -33,6 +33,7 @@ use crate::server::leader::proposal::{Fate, Proposal, WriteError};
 use crate::server::responder::Outcome;
 use crate::server::routing::scope::{self, SlotSet};
 use crate::server::routing::{NoRoute, changing, check_replica, regions_of, write_refused};
+use crate::server::search::commands as search;
 use crate::server::spanning::coordinator::{self, Keyspace};
 
 /// How far a flush has come.
@@ -93,6 +94,12 @@ pub(crate) async fn write_every(
             "the flush may be partial because some Regions are being reconfigured or have stopped",
         ),
     };
+    let has_indexes = call.command.is(Role::AllDatabases) || writer.session.database() == 0;
+    if has_indexes && !reply.is_error() {
+        let dropped =
+            writer.link.while_open(search::drop_all(writer.context, writer.session)).await?;
+        return Ok(Outcome::Reply(Ok(dropped.err().unwrap_or(reply))));
+    }
     Ok(Outcome::Reply(Ok(reply)))
 }
 

@@ -21,6 +21,7 @@ use crate::server::admission::quota;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::responder::Outcome;
 use crate::server::routing::scope::SlotSet;
+use crate::server::search::commands::Request;
 use crate::server::tracking;
 use crate::session::Session;
 use crate::session::queue::Watched;
@@ -114,6 +115,9 @@ pub(crate) async fn session_outcome(
         let actor = crate::command::audit::actor(session);
         let changing = super::libraries::change(link.context.clone(), actor, *change);
         return Box::pin(link.while_open(changing)).await;
+    }
+    if let Some(job) = session.search.take() {
+        return Box::pin(link.while_open(Request::new(&link.context, session).run(*job))).await;
     }
     if let Some(rest) = session.take_deferred() {
         return Box::pin(link.while_open(rest)).await;

@@ -44,6 +44,7 @@ pub(crate) async fn swap_databases(link: &Link, session: &Session, args: &Args) 
             let swapped = neokv_raftstore::spawn_blocking(move || databases.swap(&dir, indexes));
             let swapped = swapped.await.unwrap_or_else(|error| Err(error.into()));
             context.evaluator.interests().reset();
+            context.services.state().indexes.wake.notify_one();
             context.services.tracking().lose(SlotRange::ALL);
             swapped.map(|()| Reply::Ok).map_err(|error| {
                 tracing::error!(%error, "failed to save the order of the databases");

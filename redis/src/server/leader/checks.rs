@@ -1,9 +1,10 @@
 //! What a leader checks before it proposes, for its own clients and for those of other stores.
 //!
 //! 1. **Refusals:** a restore, a disk that is nearly full or a busy script refuses a write.
-//! 2. **Loads:** while writes miss memory, their rows are loaded first, so that apply need not
+//! 2. **Indexes:** a write to an indexed key waits while the indexer is behind.
+//! 3. **Loads:** while writes miss memory, their rows are loaded first, so that apply need not
 //!    wait for the disk.
-//! 3. **Locks:** the first write waits for its keys. Each Region does that by itself, in
+//! 4. **Locks:** the first write waits for its keys. Each Region does that by itself, in
 //!    [`Proposal::propose`].
 //!
 //! The cheapest comes first, and the wait for locks last, because a claim holds up transactions. A
@@ -11,17 +12,26 @@
 //!
 //! A flush and a step of a transaction load nothing, so they only ask [`Leader::admit`].
 
+use std::sync::atomic::Ordering;
+
 use neokv_commands::machine::loads::add_request;
 use neokv_engine::read_pool::Purpose;
 use neokv_engine::reserve::Shortage;
 use neokv_raftstore::loader::Plan;
+use tokio::time::{Instant, timeout_at};
 
 use super::Leader;
 use super::loads::{self, Loaded};
 use super::proposal::Proposal;
+use crate::command::declare::keys::keys;
 use crate::command::table::Declared;
 use crate::error::CommandError;
 use crate::machine::LogCommand;
+use crate::server::Context;
+use crate::state::search::MIN_QUEUE_LIMIT;
+
+const INDEXER_BEHIND: &str =
+    "BUSY the search indexes are behind; the command was not executed, retry later";
 
 /// The checks of a batch of writes, over all its attempts.
 #[derive(Default)]
@@ -72,7 +82,7 @@ impl Checks {
     /// Checks the proposals that this store will run. Some may be empty afterwards.
     ///
     /// # Errors
-    /// The disk has not delivered their rows in time.
+    /// The indexer has not caught up, or the disk has not delivered their rows, in time.
     pub(crate) async fn run(
         &mut self,
         proposals: &mut [Proposal<'_>],
@@ -83,6 +93,11 @@ impl Checks {
             if !(self.admits_all || proposal.is_for_snapshot) {
                 self.admit(proposal);
             }
+        }
+        if let Some(context) = proposals.first().map(|it| it.leader.context)
+            && context.engine.changed_keys().len() > MIN_QUEUE_LIMIT
+        {
+            Box::pin(wait_for_indexer(context, proposals)).await?;
         }
         let Some(first) = proposals.first().filter(|it| loads::in_advance(it.leader.context))
         else {
@@ -138,5 +153,32 @@ impl Checks {
             }
         }
         outcome
+    }
+}
+
+/// Slows writes of indexed keys down to the rate of the indexer. Other writes pass.
+async fn wait_for_indexer(
+    context: &Context,
+    proposals: &[Proposal<'_>],
+) -> Result<(), CommandError> {
+    let (queue, indexes) = (context.engine.changed_keys(), &context.services.state().indexes);
+    let is_indexed = |proposal: &Proposal<'_>| {
+        let calls = proposal.commands.iter().flat_map(LogCommand::calls);
+        let mut written = calls.flat_map(|(command, args)| keys(command.keys, args));
+        !(proposal.leader.to.is_elsewhere() || proposal.is_for_snapshot)
+            && written.any(|key| queue.follows(proposal.terms.origin.namespace, key))
+    };
+    if !indexes.is_behind(queue.len()) || !proposals.iter().any(is_indexed) {
+        return Ok(());
+    }
+    indexes.throttled.fetch_add(1, Ordering::Relaxed);
+    let deadline = Instant::now() + context.settings.config.write_timeout / 2;
+    loop {
+        let passed = indexes.passed.notified();
+        if !indexes.is_behind(queue.len()) {
+            return Ok(());
+        }
+        indexes.wake.notify_one();
+        timeout_at(deadline, passed).await.map_err(|_| CommandError::custom(INDEXER_BEHIND))?;
     }
 }

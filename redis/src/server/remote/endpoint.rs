@@ -44,7 +44,7 @@ use crate::server::responder::error_reply;
 use crate::server::routing::refusals::write_refused;
 use crate::server::spanning::participant;
 use crate::server::tracking::{polls, relay};
-use crate::server::{Context, feed};
+use crate::server::{Context, feed, search};
 use crate::state::stats::Use;
 
 /// The reply to a read that has found a defect of the program.
@@ -183,6 +183,7 @@ async fn dispatch(
         | Body::ReadPinned(_) => {
             return Ok(participant::answer(context, head, request).await.map(Unencoded::Ready));
         }
+        Body::SearchPart(request) => Some(Box::pin(search::part::respond(context, request)).await),
         Body::IsRunning(id) => Some(Response::ack(participant::is_running(context, &id))),
         Body::IsLarge(id) => Some(Response::ack(participant::is_large(context, &id))),
         Body::PollHeads(_) | Body::ReadPage(_) | Body::AdvanceHeads(_) => {

@@ -23,6 +23,7 @@ use prost::Message;
 
 pub use self::offline::Offline;
 use self::replayer::Failure;
+pub use super::search::verify::{IndexReport, verify_indexes};
 use crate::server::Context;
 
 /// Carries out a tool's request, and returns the encoded response. It blocks meanwhile.

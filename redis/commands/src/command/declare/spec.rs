@@ -103,6 +103,8 @@ pub enum Role {
     Coordinates,
     /// May store more than it frees, although it lacks the flag `DenyOom`.
     MayGrow,
+    /// The connection runs it on search indexes, and checks its user against their prefixes.
+    UsesIndexes,
 }
 
 /// Everything that is declared about a command. Unlike [`Command`], it can get more fields.

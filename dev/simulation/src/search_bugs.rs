@@ -1,0 +1,60 @@
+//! The seeded bugs of search indexes. Their seeds are those of `--search`.
+
+use crate::bugs::Bug;
+
+const CHANGED: &str = "engine/src/changed.rs";
+const INDEXER: &str = "redis/src/server/search/indexer.rs";
+const PART: &str = "redis/src/server/search/part.rs";
+const RUN: &str = "redis/search/src/run/mod.rs";
+
+pub const SEARCH_BUGS: &[Bug] = &[
+    Bug {
+        name: "search: a subkey queues no key",
+        seeds: (20, ""),
+        edits: &[[
+            CHANGED,
+            "matches!(family, Family::Metadata | Family::Subkey)",
+            "family == Family::Metadata",
+        ]],
+    },
+    Bug {
+        name: "search: keys leave the queue first",
+        seeds: (200, "StalledIndexers"),
+        edits: &[[
+            INDEXER,
+            "engine.changes_in(keys.snapshot())",
+            "{ let changes = engine.changes_in(keys.snapshot());
+               engine.forget_changes(keys.snapshot()).map_err(storage)?;
+               changes }",
+        ]],
+    },
+    Bug {
+        name: "search: the queue is not saved",
+        seeds: (200, "StalledIndexers"),
+        edits: &[["engine/src/engine/changed.rs", "queue != *saved", "false"]],
+    },
+    Bug {
+        name: "search: an install leaves no stale slots",
+        seeds: (200, "SlowSnapshots"),
+        edits: &[[CHANGED, "it.0 == Family::Metadata", "false"]],
+    },
+    Bug {
+        name: "search: locks are not waited for",
+        seeds: (200, "LostCoordinators"),
+        edits: &[[PART, "waits::has_locks(context)", "false"]],
+    },
+    Bug {
+        name: "search: slots are not filtered",
+        seeds: (200, "Reshaping"),
+        edits: &[[RUN, "!scope.is_whole()", "false"]],
+    },
+    Bug {
+        name: "search: a field's deadline is ignored",
+        seeds: (50, ""),
+        edits: &[[
+            "redis/search/src/extract.rs",
+            "expire_ms != 0",
+            "expire_ms != 0 && field == WHOLE_KEY",
+        ]],
+    },
+];

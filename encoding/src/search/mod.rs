@@ -1,0 +1,35 @@
+//! The rows of search indexes, in family `default`.
+//!
+//! Each store derives them from its own keys. No log, snapshot or backup holds them.
+//!
+//! ```text
+//! "search/" · namespace u32 · index u64 · kind u8 · the rest, by kind
+//! ```
+//!
+//! | [`Kind`] | the rest | value |
+//! | --- | --- | --- |
+//! | definition | | the words of FT.CREATE |
+//! | header | | [`Header`] |
+//! | key | user key | [`Entries`]: the document's ID, and all that is indexed of it |
+//! | summary | ID | [`Summary`]: its key and sort values |
+//! | sizes | block | [`Size`] of 256 IDs |
+//! | term, stem, missing | field · term · 0 · block | [`Posting`]s of 1,024 IDs |
+//! | number | field · number · ID | empty |
+//! | place | field · latitude · longitude · ID | empty |
+//! | deadline | time · field · slot · ID | empty |
+//! | codes | field · block | vectors in one byte per dimension |
+//! | links | field · ID | the neighbours in each layer of the graph |
+//! | start | field | the ID at which a search enters the graph |
+//!
+//! Two further rows belong to the store: [`PREFIXES`] and [`QUEUE`].
+
+mod key;
+mod value;
+
+pub(crate) use self::key::read_key;
+pub use self::key::{IndexId, Kind, PREFIXES, QUEUE, ROWS, WHOLE_KEY, is_row};
+pub(crate) use self::value::read_value;
+pub use self::value::{
+    Entries, Header, POSTINGS_PER_BLOCK, Posting, Queue, SIZES_PER_BLOCK, Size, SortValue, Summary,
+    decode_id, decode_links, decode_strings, encode_links, encode_strings,
+};

@@ -1,0 +1,189 @@
+//! Queues the keys that search indexes follow, atomically with their writes.
+//!
+//! A write adds its keys before it is published, so a snapshot never has a change that is neither
+//! indexed nor queued. The queue is in memory. It goes to the WAL before any dirty rows go to
+//! RocksDB, so that holds after a crash too: replaying the Raft log queues the rest again.
+//!
+//! A range that is deleted or replaced is queued as **stale** slots. So is a key that does not fit.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{decode_metadata_prefix, prefix_end};
+use neokv_encoding::search::Queue;
+use neokv_encoding::slot::{SLOTS, SlotRange};
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::range::KeyRange;
+use crate::watches::owner_of;
+
+/// The memory that queued keys may take, and what each takes besides its name.
+const MAX_BYTES: usize = 8 << 20;
+const KEY_OVERHEAD: usize = 64;
+
+/// A stored namespace, and what its followed keys start with.
+pub type Prefix = (u32, Vec<u8>);
+
+/// The queue of one store.
+#[derive(Debug, Default)]
+pub struct ChangedKeys {
+    /// Spares the writes of a store without indexes the lock.
+    is_active: AtomicBool,
+    len: AtomicUsize,
+    state: Mutex<State>,
+    /// Held while the queue's row is written.
+    pub(crate) saved: Mutex<Queue>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    /// Sorted, and none extends another.
+    prefixes: Vec<Prefix>,
+    /// By their rows in `metadata`.
+    keys: BTreeMap<Vec<u8>, Writes>,
+    /// By namespace, first slot and end.
+    stale: BTreeMap<(u32, u16, u16), Writes>,
+    bytes: usize,
+}
+
+/// The first and the last write of something that is not indexed yet.
+#[derive(Clone, Copy, Debug)]
+struct Writes {
+    first: u64,
+    last: u64,
+}
+
+impl ChangedKeys {
+    /// The number of queued keys and ranges.
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.len.load(Ordering::Relaxed)
+    }
+
+    /// Whether nothing is queued.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Whether the writes of a key are queued.
+    pub fn follows(&self, namespace: u32, key: &[u8]) -> bool {
+        self.state.lock().follows(namespace, key)
+    }
+
+    /// Lets a write add its rows, if any keys are followed. The caller holds the order of writes.
+    #[inline]
+    pub(crate) fn note(&self, add: impl FnOnce(&mut State)) {
+        if self.is_active.load(Ordering::Relaxed) {
+            let mut state = self.state.lock();
+            add(&mut state);
+            self.count(state);
+        }
+    }
+
+    /// The caller holds the order of writes.
+    pub(crate) fn follow(&self, mut prefixes: Vec<Prefix>) {
+        prefixes.sort_unstable();
+        prefixes.dedup_by(|next, kept| next.0 == kept.0 && next.1.starts_with(&kept.1));
+        self.is_active.store(!prefixes.is_empty(), Ordering::Relaxed);
+        self.state.lock().prefixes = prefixes;
+    }
+
+    /// Adds what an earlier run has saved.
+    pub(crate) fn restore(&self, queue: Queue) {
+        let mut state = self.state.lock();
+        queue.stale.iter().for_each(|(namespace, slots)| state.add_stale(*namespace, *slots, 0));
+        queue.keys.iter().for_each(|key| state.add_row(Family::Metadata, key, 0));
+        self.count(state);
+        *self.saved.lock() = queue;
+    }
+
+    /// What the writes up to this one have changed.
+    pub(crate) fn up_to(&self, write: u64) -> Queue {
+        let state = self.state.lock();
+        let keys = state.keys.iter().filter(|it| it.1.first <= write).map(|it| it.0.clone());
+        let stale = state.stale.iter().filter(|it| it.1.first <= write).map(|it| *it.0);
+        let stale = stale.map(|(namespace, start, end)| (namespace, SlotRange { start, end }));
+        Queue { stale: stale.collect(), keys: keys.collect() }
+    }
+
+    /// Forgets the writes up to this one.
+    pub(crate) fn forget_up_to(&self, write: u64) {
+        let has_later = |writes: &mut Writes| {
+            writes.first = writes.first.max(write + 1);
+            writes.last > write
+        };
+        let mut state = self.state.lock();
+        state.keys.retain(|_, writes| has_later(writes));
+        state.stale.retain(|_, writes| has_later(writes));
+        state.bytes = state.keys.keys().map(|key| key.len() + KEY_OVERHEAD).sum();
+        self.count(state);
+    }
+
+    fn count(&self, state: MutexGuard<'_, State>) {
+        self.len.store(state.keys.len() + state.stale.len(), Ordering::Relaxed);
+    }
+}
+
+impl State {
+    fn follows(&self, namespace: u32, key: &[u8]) -> bool {
+        let after = self.prefixes.partition_point(|it| (it.0, &it.1[..]) <= (namespace, key));
+        let nearest = after.checked_sub(1).and_then(|at| self.prefixes.get(at));
+        nearest.is_some_and(|it| it.0 == namespace && key.starts_with(&it.1))
+    }
+
+    /// Queues the key that a row belongs to.
+    pub(crate) fn add_row(&mut self, family: Family, row: &[u8], write: u64) {
+        let is_of_value = matches!(family, Family::Metadata | Family::Subkey);
+        let Some((head, name)) = owner_of(family, row).filter(|_| is_of_value) else { return };
+        let Ok((slot, namespace)) = decode_metadata_prefix(head) else { return };
+        if !self.follows(namespace, name) {
+            return;
+        }
+        let key = [head, name].concat();
+        if let Some(writes) = self.keys.get_mut(&key) {
+            writes.last = write;
+        } else if self.bytes + key.len() < MAX_BYTES {
+            self.bytes += key.len() + KEY_OVERHEAD;
+            self.keys.insert(key, Writes { first: write, last: write });
+        } else {
+            self.add_stale(namespace, SlotRange { start: slot, end: slot + 1 }, write);
+        }
+    }
+
+    /// Queues the slots of ranges whose rows are deleted or replaced.
+    pub(crate) fn add_ranges(&mut self, ranges: &[(Family, KeyRange)], write: u64) {
+        let mut namespaces = Vec::from_iter(self.prefixes.iter().map(|it| it.0));
+        namespaces.dedup();
+        for (_, range) in ranges.iter().filter(|it| it.0 == Family::Metadata) {
+            // A flush beside other namespaces deletes one range for each slot.
+            let own = decode_metadata_prefix(&range.start).ok();
+            let own =
+                own.filter(|_| range.start.len() == 6 && *range.end == *prefix_end(&range.start));
+            let slots = own
+                .map_or_else(|| slots_of(range), |(start, _)| SlotRange { start, end: start + 1 });
+            for namespace in namespaces.iter().filter(|it| own.is_none_or(|own| own.1 == **it)) {
+                self.add_stale(*namespace, slots, write);
+            }
+        }
+    }
+
+    fn add_stale(&mut self, namespace: u32, slots: SlotRange, write: u64) {
+        let new = Writes { first: write, last: write };
+        self.stale.entry((namespace, slots.start, slots.end)).or_insert(new).last = write;
+    }
+}
+
+/// The slots that may have rows of a range.
+fn slots_of(range: &KeyRange) -> SlotRange {
+    let slot = |key: &[u8]| {
+        let [high, low] = [0, 1].map(|at| key.get(at).copied().unwrap_or(0));
+        u16::from_be_bytes([high, low]).min(SLOTS)
+    };
+    let end = match range.end.len() {
+        0 => SLOTS,
+        1 | 2 => slot(&range.end),
+        _ => SLOTS.min(slot(&range.end) + 1),
+    };
+    SlotRange { start: slot(&range.start).min(end), end }
+}

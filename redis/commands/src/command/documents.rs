@@ -1,0 +1,116 @@
+//! Hashes and JSON documents as a search index reads them: with what has expired, and past locks.
+//!
+//! An index describes what is stored. A search decides expiry by its own time, and waits for locks
+//! before it takes its snapshot.
+
+use bytes::Bytes;
+use neokv_encoding::family::Family;
+use neokv_encoding::key::UserKey;
+use neokv_encoding::metadata::{KeyType, decode_deadlines};
+use neokv_encoding::slot::SlotRange;
+use neokv_engine::{Cursor, Direction, KeyRange, Read, Slice};
+
+use super::json::indexed;
+pub use super::json::indexed::check_path;
+use crate::error::CommandError;
+use crate::keyspace::{View, ViewSource};
+
+/// Receives a path, a value, and the time at which that expires or 0.
+pub type Visit<'a> = &'a mut dyn FnMut(&[u8], Bytes, u64);
+
+/// The keys of one stored namespace.
+#[derive(Clone, Copy)]
+pub struct Stored<'a> {
+    /// One state of the store.
+    pub read: &'a dyn Read,
+    /// The stored namespace.
+    pub namespace: u32,
+    /// The limit on the values that one read returns.
+    pub max_bytes: u64,
+}
+
+impl Stored<'_> {
+    /// Visits the values at these paths, or all fields of a hash. Returns when the key is gone, or
+    /// 0 for never; `None` if it is not of this type.
+    pub fn read(
+        &self,
+        (key, kind): (&[u8], KeyType),
+        paths: Option<&[&str]>,
+        visit: Visit<'_>,
+    ) -> Result<Option<u64>, CommandError> {
+        let (key, namespace) = (Bytes::copy_from_slice(key), self.namespace);
+        let record =
+            self.read.get(Family::Metadata, &UserKey::new(namespace, key.clone()).metadata())?;
+        let header = record.as_deref().map(decode_deadlines).transpose()?;
+        let Some((_, deadlines)) = header.filter(|header| header.0 == kind) else {
+            return Ok(None);
+        };
+        let unlocked = Unlocked(self.read);
+        // At time 0 nothing has expired.
+        let view = View::new(ViewSource {
+            read: &unlocked,
+            now_ms: 0,
+            namespace,
+            slots: SlotRange::ALL,
+            seed: 0,
+            cursors: None,
+            max_reply_bytes: self.max_bytes,
+        });
+        if kind == KeyType::Json {
+            let paths = paths.unwrap_or(&["$"]);
+            indexed::each_match(&view, &key, paths, |path, value| {
+                visit(path.as_bytes(), value, 0)
+            })?;
+        } else {
+            each_field(&view, &key, paths, visit)?;
+        }
+        Ok(Some(deadlines.gone_ms()))
+    }
+}
+
+fn each_field(
+    view: &View<'_>,
+    key: &Bytes,
+    names: Option<&[&str]>,
+    visit: Visit<'_>,
+) -> Result<(), CommandError> {
+    let Some(hash) = view.open(key, KeyType::Hash)? else { return Ok(()) };
+    let mut limit = view.reply_limit();
+    let mut found = |field: &[u8], value: Bytes| {
+        limit.add(field.len() + value.len())?;
+        view.stored_expiry(&hash, field).map(|expire_ms| visit(field, value, expire_ms))
+    };
+    let Some(names) = names else {
+        let mut fields = view.parts(&hash, Direction::Forward)?;
+        while let Some((field, value)) = fields.next_ref()? {
+            found(field, Bytes::copy_from_slice(value))?;
+        }
+        return Ok(());
+    };
+    for name in names.iter().map(|name| name.as_bytes()) {
+        view.part(&hash, name)?.map_or(Ok(()), |value| found(name, value))?;
+    }
+    Ok(())
+}
+
+/// Hides the locks of transactions across Regions.
+struct Unlocked<'a>(&'a dyn Read);
+
+impl Read for Unlocked<'_> {
+    fn get(&self, family: Family, key: &[u8]) -> neokv_engine::Result<Option<Slice<'_>>> {
+        self.0.get(family, key)
+    }
+
+    fn cursor(
+        &self,
+        family: Family,
+        range: KeyRange,
+        to: Direction,
+    ) -> neokv_engine::Result<Cursor<'_>> {
+        self.0.cursor(family, range, to)
+    }
+
+    fn may_be_locked(&self, _: u16) -> bool {
+        false
+    }
+}

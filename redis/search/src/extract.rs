@@ -1,0 +1,234 @@
+//! From a document to what an index holds of it.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use neokv_encoding::double::encode_key;
+use neokv_encoding::search::{Kind, Size, SortValue, Summary, WHOLE_KEY};
+use neokv_encoding::slot::slot_of;
+use serde_json::Value as Json;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::definition::{Definition, Field, Flag, Type};
+use crate::error::{Error, Result, invalid, shown};
+use crate::geo::Place;
+use crate::keys::{entry, term_entry};
+use crate::source::{Document, KeyType};
+use crate::text;
+use crate::vector::Space;
+use crate::words::parse_double;
+
+/// The limit on the indexed values of one document together.
+const MAX_DOCUMENT_BYTES: usize = 16 << 20;
+
+/// The limit on its different words, stems, tags and numbers.
+const MAX_ENTRIES: usize = 500_000;
+
+/// The limit on one word or tag. It bounds the time that a pattern takes for one term.
+const MAX_TERM_BYTES: usize = 64 << 10;
+
+/// Longer values are kept for sorting only if their field is SORTABLE.
+const MAX_SORT_BYTES: usize = 256;
+
+/// All that is indexed of a document.
+pub(crate) struct Extracted {
+    /// With their frequencies.
+    pub(crate) entries: BTreeMap<Vec<u8>, u8>,
+    /// By field.
+    pub(crate) vectors: BTreeMap<u16, Vec<f64>>,
+    pub(crate) size: Size,
+    /// Encoded.
+    pub(crate) summary: Vec<u8>,
+}
+
+impl Definition {
+    /// Fails with [`Error::Invalid`] if a value does not suit its field.
+    pub(crate) fn extract(&self, key: &[u8], document: &Document) -> Result<Extracted> {
+        // By field, because several may have the same path.
+        let values = self.fields.iter().flat_map(|field| document.at(&field.path));
+        if values.map(|it| it.bytes.len()).sum::<usize>() > MAX_DOCUMENT_BYTES {
+            return invalid(format!("the indexed values exceed {MAX_DOCUMENT_BYTES} bytes"));
+        }
+        let size = Size { slot: slot_of(key), words: 0, top_frequency: 0 };
+        let (entries, vectors, summary) = Default::default();
+        let mut found = Extracted { entries, vectors, size, summary };
+        found.add_deadline(document.expire_ms, WHOLE_KEY)?;
+        let mut sorted_by = Vec::new();
+        for field in &self.fields {
+            let first = found.add_field(self, field, document).map_err(|error| match error {
+                Error::Invalid(why) => Error::Invalid(format!("{}: {why}", shown(&field.name))),
+                other => other,
+            })?;
+            sorted_by.extend(first.map(|first| (field, first)));
+        }
+        let values = sorted_by.iter().filter_map(|(field, first)| {
+            let value = match field.kind {
+                Type::Numeric => SortValue::Number(parse_double(first)?),
+                _ if first.len() > MAX_SORT_BYTES && !field.has(Flag::Sortable) => {
+                    SortValue::TooLong
+                }
+                _ => SortValue::Text(first),
+            };
+            Some((field.number, value))
+        });
+        found.summary = Summary { key, values: values.collect() }.encode();
+        Ok(found)
+    }
+
+    /// The strings or numbers of a field, as text. JSON arrays are flattened, without their nulls.
+    pub(crate) fn scalars<'d>(
+        &self,
+        field: &'d Field,
+        document: &'d Document,
+    ) -> Result<Vec<Cow<'d, [u8]>>> {
+        let values = document.at(&field.path).map(|value| &value.bytes[..]);
+        if self.on == KeyType::Hash {
+            return Ok(values.map(Cow::Borrowed).collect());
+        }
+        let mut scalars = Vec::new();
+        for value in values {
+            let items = match serde_json::from_slice(value) {
+                Ok(Json::Array(items)) => items,
+                Ok(other) => vec![other],
+                Err(_) => return invalid("the value is not JSON"),
+            };
+            for item in items {
+                let text = match (item, field.kind) {
+                    (Json::Null, _) => continue,
+                    (Json::String(text), Type::Tag { .. } | Type::Text { .. } | Type::Geo) => text,
+                    (Json::Number(number), Type::Tag { .. } | Type::Numeric) => number.to_string(),
+                    (Json::Bool(flag), Type::Tag { .. }) => flag.to_string(),
+                    _ => return invalid(format!("{} is no {}", shown(value), field.kind.name())),
+                };
+                scalars.push(Cow::Owned(text.into_bytes()));
+            }
+        }
+        Ok(scalars)
+    }
+
+    /// The vector of a field, if the document has one.
+    pub(crate) fn vector(
+        &self,
+        (field, space): (&Field, &Space),
+        document: &Document,
+    ) -> Result<Option<Vec<f64>>> {
+        let mut values = document.at(&field.path).map(|value| &value.bytes[..]);
+        match (values.next(), values.next(), self.on) {
+            (None, ..) | (Some(b"null"), None, KeyType::Json) => Ok(None),
+            (Some(text), None, KeyType::Json) => space.decode_json(text).map(Some),
+            (Some(blob), None, KeyType::Hash) => space.decode(blob).map(Some),
+            (Some(_), Some(_), _) => invalid("several vectors in one field are not supported"),
+        }
+    }
+
+    /// The words of a text that are indexed.
+    pub(crate) fn words(&self, text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+        text::words(text).filter(|word| !self.is_stop_word(word))
+    }
+}
+
+/// What a value is sorted by.
+pub(crate) fn sort_text(field: &Field, value: &[u8]) -> Vec<u8> {
+    let keeps_case = field.has(Flag::Unnormalised) || field.has(Flag::CaseSensitive);
+    if field.has(Flag::Sortable) && !keeps_case {
+        text::lower(value.to_vec())
+    } else {
+        value.to_vec()
+    }
+}
+
+impl Extracted {
+    /// Returns what the field is sorted by.
+    fn add_field(
+        &mut self,
+        definition: &Definition,
+        field: &Field,
+        document: &Document,
+    ) -> Result<Option<Vec<u8>>> {
+        match document.at(&field.path).next() {
+            Some(value) => self.add_deadline(value.expire_ms, field.number)?,
+            None if field.has(Flag::IndexMissing) => self.add_term(Kind::Missing, field, b"")?,
+            None => {}
+        }
+        if let Type::Vector(space) = &field.kind {
+            if let Some(vector) = definition.vector((field, space), document)? {
+                let bytes = Vec::from_iter(vector.iter().flat_map(|it| it.to_be_bytes()));
+                self.add(entry(Kind::Codes, field.number, &xxh3_128(&bytes).to_be_bytes()))?;
+                self.vectors.insert(field.number, vector);
+            }
+            return Ok(None);
+        }
+        let values = definition.scalars(field, document)?;
+        for value in values.iter().filter(|_| !field.has(Flag::NoIndex)) {
+            self.add_value(definition, field, value)?;
+        }
+        Ok(values.first().map(|first| sort_text(field, first)))
+    }
+
+    fn add_value(&mut self, definition: &Definition, field: &Field, value: &[u8]) -> Result<()> {
+        let wrong = || Error::Invalid(format!("{} is no {}", shown(value), field.kind.name()));
+        match field.kind {
+            Type::Tag { separator } => {
+                let tags = value.split(|byte| Some(*byte) == separator).map(<[u8]>::trim_ascii);
+                for tag in tags.filter(|tag| !tag.is_empty() || field.has(Flag::IndexEmpty)) {
+                    match field.has(Flag::CaseSensitive) {
+                        true => self.add_term(Kind::Term, field, tag)?,
+                        false => self.add_term(Kind::Term, field, &text::lower(tag.to_vec()))?,
+                    }
+                }
+            }
+            Type::Text { .. } if value.is_empty() && field.has(Flag::IndexEmpty) => {
+                self.add_term(Kind::Term, field, b"")?;
+            }
+            Type::Text { .. } => self.add_text(definition, field, value)?,
+            Type::Numeric => {
+                let number = parse_double(value).ok_or_else(wrong)?;
+                self.add(entry(Kind::Number, field.number, &encode_key(number)))?;
+            }
+            Type::Geo => {
+                let Place { longitude, latitude } = Place::parse(value).ok_or_else(wrong)?;
+                let body = [latitude, longitude].map(encode_key).concat();
+                self.add(entry(Kind::Place, field.number, &body))?;
+            }
+            Type::Vector(_) => {}
+        }
+        Ok(())
+    }
+
+    fn add_text(&mut self, definition: &Definition, field: &Field, value: &[u8]) -> Result<()> {
+        let stemmer = (!field.has(Flag::NoStem)).then(|| definition.stemmer());
+        for word in definition.words(value) {
+            self.size.words = self.size.words.saturating_add(1);
+            let frequency = self.add(term_entry(Kind::Term, field.number, &word))?;
+            self.size.top_frequency = self.size.top_frequency.max(frequency);
+            if let Some(stem) = stemmer.map(|it| text::stem(it, &word)).filter(|it| **it != word) {
+                self.add_term(Kind::Stem, field, &stem)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_term(&mut self, kind: Kind, field: &Field, term: &[u8]) -> Result<()> {
+        self.add(term_entry(kind, field.number, term)).map(drop)
+    }
+
+    fn add_deadline(&mut self, expire_ms: u64, field: u16) -> Result<()> {
+        if expire_ms != 0 {
+            let (time, slot) = (expire_ms.to_be_bytes(), self.size.slot.to_be_bytes());
+            self.add([&[Kind::Deadline as u8][..], &time, &field.to_be_bytes(), &slot].concat())?;
+        }
+        Ok(())
+    }
+
+    /// Returns how often the document has the entry now.
+    fn add(&mut self, entry: Vec<u8>) -> Result<u8> {
+        if entry.len() > MAX_TERM_BYTES {
+            return invalid("a word or a tag is longer than 64 KiB");
+        } else if self.entries.len() >= MAX_ENTRIES {
+            return invalid(format!("the document has more than {MAX_ENTRIES} different terms"));
+        }
+        let frequency = self.entries.entry(entry).or_default();
+        *frequency = frequency.saturating_add(1);
+        Ok(*frequency)
+    }
+}

@@ -1,0 +1,68 @@
+//! Secondary indexes on any ordered key-value store: tags, numbers, text, places and vectors, with
+//! the syntax of Redis's `FT.*` commands.
+//!
+//! ```text
+//! Documents ──► Index::update ──► Batch ──► your store ──► Rows ──► Search::run ──► Part ──► Reply
+//! ```
+//!
+//! An index is rows in the caller's store, so it is as durable as that and may exceed memory. This
+//! crate has no socket, thread, file or clock. The caller says which keys have changed, stores each
+//! [`Batch`], and searches one state of its [`Rows`] and [`Documents`]. `examples/in_memory.rs`
+//! does that with two maps.
+//!
+//! # Modules
+//!
+//! A module uses only those above it in this list:
+//!
+//! | module | what it is |
+//! | --- | --- |
+//! | `error`, `limits`, `words` | errors, limits, and reading arguments |
+//! | `source`, `keys` | the caller's rows and documents, and the keys of index rows |
+//! | `text`, `geo`, `vector` | words and patterns; positions; distances, codes and the graph |
+//! | `definition` | FT.CREATE |
+//! | `extract` | what is indexed of a document |
+//! | `index` | updates, the backfill, and a check of all rows |
+//! | `query` | the query language |
+//! | `part` | one store's result |
+//! | `aggregate` | the steps of FT.AGGREGATE |
+//! | `search` | the arguments of FT.SEARCH and FT.AGGREGATE |
+//! | `run` | matching, scoring and ranking |
+//! | `reply` | merging the parts into a reply |
+//!
+//! # Invariants
+//!
+//! * A search returns its whole result or an error. Only a graph approximates.
+//! * A reply depends only on the documents, not on their IDs or on how slots are shared out among
+//!   stores. A graph is the exception again.
+//! * Any change to what is indexed of a document needs a new [`VERSION`].
+
+mod aggregate;
+mod definition;
+mod error;
+mod extract;
+mod geo;
+mod index;
+mod keys;
+mod limits;
+mod part;
+mod query;
+mod reply;
+mod run;
+mod search;
+mod source;
+mod text;
+mod vector;
+mod words;
+
+pub use definition::Definition;
+pub use error::{Error, Result};
+pub use index::Index;
+pub use part::Part;
+pub use reply::Table;
+pub use run::Scope;
+pub use search::Search;
+pub use source::{Batch, Document, Documents, KeyType, Rows, Visit};
+pub use vector::nodes::Cache;
+
+/// The version of the tokenizer, the stemmers and the rows. Rebuild an index of another one.
+pub const VERSION: u32 = 1;

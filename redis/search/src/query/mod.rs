@@ -1,0 +1,134 @@
+//! The query language: its tree, and the [`parser`] that builds it.
+
+mod atoms;
+mod parser;
+mod scanner;
+
+use std::ops::Bound;
+
+pub(crate) use self::parser::{Options, parse};
+pub(crate) use self::scanner::{Scanner, unescape};
+use crate::geo::Place;
+use crate::text::Pattern;
+
+/// A parsed query.
+#[derive(Debug)]
+pub(crate) struct Query {
+    pub(crate) filter: Node,
+    /// Keeps only the nearest of the documents that the filter matches.
+    pub(crate) nearest: Option<Nearest>,
+}
+
+/// A set of documents. Fields are named by their numbers.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Node {
+    All,
+    /// A stop word. It narrows no intersection, and matches nothing by itself.
+    Ignored,
+    Word(Word),
+    /// The documents in one of whose fields these words are near each other.
+    Near(Near),
+    Tags {
+        field: u16,
+        patterns: Vec<Pattern>,
+    },
+    Range {
+        field: u16,
+        low: Bound<f64>,
+        high: Bound<f64>,
+    },
+    Circle {
+        field: u16,
+        centre: Place,
+        metres: f64,
+    },
+    Missing {
+        field: u16,
+    },
+    /// The documents whose vector is within a radius.
+    Ball {
+        target: Target,
+        radius: f64,
+    },
+    And(Vec<Node>),
+    Or(Vec<Node>),
+    Not(Box<Node>),
+    /// Matches everything, and adds to the scores of those that its node matches.
+    Optional(Box<Node>),
+    Weighted(f64, Box<Node>),
+}
+
+/// Terms of text fields. They count as one word in a score.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Word {
+    pub(crate) fields: Vec<u16>,
+    pub(crate) pattern: Pattern,
+    /// In fields that are stemmed, the words with this stem match too.
+    pub(crate) stem: Option<Vec<u8>>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Near {
+    pub(crate) words: Vec<Word>,
+    /// How many other words may be in between.
+    pub(crate) slop: usize,
+    pub(crate) in_order: bool,
+}
+
+/// The vector of a query.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Target {
+    pub(crate) field: u16,
+    pub(crate) vector: Vec<f64>,
+    /// The name under which results have their distance.
+    pub(crate) alias: Option<String>,
+}
+
+/// A KNN clause.
+#[derive(Debug)]
+pub(crate) struct Nearest {
+    pub(crate) target: Target,
+    pub(crate) count: usize,
+    /// `EF_RUNTIME`.
+    pub(crate) width: Option<usize>,
+    /// `HYBRID_POLICY ADHOC_BF`: it must not use the graph.
+    pub(crate) is_exact: bool,
+}
+
+impl Node {
+    pub(crate) fn children(&self) -> &[Node] {
+        match self {
+            Node::And(children) | Node::Or(children) => children,
+            Node::Not(child) | Node::Optional(child) | Node::Weighted(_, child) => {
+                std::slice::from_ref(child)
+            }
+            _ => &[],
+        }
+    }
+
+    /// It and all below it, except what is negated.
+    pub(crate) fn positive_nodes(&self) -> Vec<&Node> {
+        let children = if matches!(self, Node::Not(_)) { &[] } else { self.children() };
+        std::iter::once(self).chain(children.iter().flat_map(Node::positive_nodes)).collect()
+    }
+}
+
+impl Query {
+    /// The words that count in a score.
+    pub(crate) fn scored_words(&self) -> Vec<&Word> {
+        let nodes = self.filter.positive_nodes().into_iter();
+        nodes
+            .filter_map(|node| if let Node::Word(word) = node { Some(word) } else { None })
+            .collect()
+    }
+
+    /// The vectors whose distances are returned, with their names.
+    pub(crate) fn distances(&self) -> Vec<(&str, &Target)> {
+        let balls = self.filter.positive_nodes().into_iter().filter_map(|node| match node {
+            Node::Ball { target, .. } => Some(target),
+            _ => None,
+        });
+        let targets = self.nearest.iter().map(|it| &it.target).chain(balls);
+        targets.filter_map(|target| Some((target.alias.as_deref()?, target))).collect()
+    }
+}

@@ -1,0 +1,182 @@
+//! The documents whose vectors are nearest, or within a radius.
+//!
+//! A scan of the codes, or the graph, yields candidates with bounds on their distances. Original
+//! vectors are read in the order of the lower bounds, until no candidate can be nearer.
+
+use bytes::Bytes;
+use neokv_encoding::search::Kind;
+use roaring::RoaringBitmap;
+
+use super::Run;
+use crate::definition::{Field, Type};
+use crate::error::{Result, corrupt};
+use crate::keys::{blocks_of, each_numbered, entry};
+use crate::part::Hit;
+use crate::query::{Nearest, Target};
+use crate::source::{Batch, Document};
+use crate::vector::Space;
+use crate::vector::code::{Bounds, Code};
+use crate::vector::graph::Goal;
+
+/// Up to this many documents are scanned, and so found exactly, even if there is a graph.
+pub(super) const MAX_ALWAYS_SCANNED: u64 = 4096;
+
+/// The least number of vectors that a search of the graph keeps. With 10, which clients send as
+/// their default, recall would be poor.
+const MIN_WIDTH: usize = 100;
+
+/// For each vector that it keeps, a search of the graph takes as long as a scan of this many.
+const SCANNED_PER_KEPT: u64 = 20;
+
+impl Run<'_> {
+    /// The nearest of these documents, in order.
+    pub(super) fn nearest(&self, nearest: &Nearest, ids: &RoaringBitmap) -> Result<Vec<Hit>> {
+        let Nearest { target, count, .. } = nearest;
+        let ids = self.unexpired(target.field, ids);
+        let mut candidates = self.by_graph(nearest, &ids)?;
+        if candidates.len() < *count {
+            candidates = self.by_scan(target, *count, &ids)?;
+        }
+        candidates.sort_unstable_by(|left, right| left.1.low.total_cmp(&right.1.low));
+        let mut hits: Vec<Hit> = Vec::new();
+        for (id, bounds) in candidates {
+            if hits.len() == *count && hits.last().is_none_or(|last| last.distance < bounds.low) {
+                break;
+            }
+            let key = self.key(id)?;
+            let Some(distance) = self.exact_distance(target, &key)? else { continue };
+            let at = hits.partition_point(|it| (it.distance, &it.key) < (distance, &key));
+            hits.insert(at, Hit { key, distance, id, ..Hit::default() });
+            hits.truncate(*count);
+        }
+        Ok(hits)
+    }
+
+    /// Candidates from the graph. None if a scan is cheaper, or the filter leads the search astray.
+    fn by_graph(&self, nearest: &Nearest, ids: &RoaringBitmap) -> Result<Vec<(u32, Bounds)>> {
+        let (field, space) = self.vector_field(&nearest.target)?;
+        let width = nearest.width.unwrap_or(space.ef_runtime).max(nearest.count).max(MIN_WIDTH);
+        // A filter that keeps one in n documents makes the search visit n times as many.
+        let (kept, all) = (ids.len(), self.index.documents());
+        let cost =
+            (width as u64).saturating_mul(SCANNED_PER_KEPT).saturating_mul(all) / kept.max(1);
+        if !space.has_graph || nearest.is_exact || kept <= MAX_ALWAYS_SCANNED.max(cost) {
+            return Ok(Vec::new());
+        }
+        let max_visits = usize::try_from(kept.min(cost.saturating_mul(8))).unwrap_or(usize::MAX);
+        let goal = Goal {
+            width,
+            is_allowed: &|id| ids.contains(id),
+            max_visits,
+            check: &|| self.spend(8),
+        };
+        let (batch, probe) = (Batch::new(self.rows), space.probe(&nearest.target.vector));
+        let found = self.index.nodes(field.number, space, &batch).search(&probe, &goal)?;
+        Ok(found
+            .iter()
+            .filter_map(|it| Some((it.id, probe.bounds(Code::decode(&it.code)?))))
+            .collect())
+    }
+
+    /// All documents that may be among the nearest.
+    fn by_scan(
+        &self,
+        target: &Target,
+        count: usize,
+        ids: &RoaringBitmap,
+    ) -> Result<Vec<(u32, Bounds)>> {
+        let Some(last) = count.checked_sub(1) else { return Ok(Vec::new()) };
+        // At least `count` documents are within this distance.
+        let (mut radius, mut candidates, mut room) = (f64::INFINITY, Vec::new(), 2 * count + 64);
+        self.each_bounds(target, ids, |id, bounds| {
+            if bounds.low > radius {
+                return;
+            }
+            candidates.push((id, bounds));
+            if candidates.len() >= room {
+                let by_high = |left: &(u32, Bounds), right: &(u32, Bounds)| {
+                    left.1.high.total_cmp(&right.1.high)
+                };
+                radius = candidates.select_nth_unstable_by(last, by_high).1.1.high;
+                candidates.retain(|it| it.1.low <= radius);
+                room = room.max(2 * candidates.len());
+            }
+        })?;
+        Ok(candidates)
+    }
+
+    pub(super) fn within_radius(
+        &self,
+        target: &Target,
+        radius: f64,
+        ids: &RoaringBitmap,
+    ) -> Result<RoaringBitmap> {
+        let (mut inside, mut unsure) = (RoaringBitmap::new(), RoaringBitmap::new());
+        self.each_bounds(target, &self.unexpired(target.field, ids), |id, bounds| {
+            if bounds.high <= radius {
+                inside.insert(id);
+            } else if bounds.low <= radius {
+                unsure.insert(id);
+            }
+        })?;
+        self.each_summary(&unsure, &mut |id, summary| {
+            inside.extend(
+                self.exact_distance(target, summary.key)?.filter(|it| *it <= radius).and(Some(id)),
+            );
+            Ok(())
+        })?;
+        Ok(inside)
+    }
+
+    fn each_bounds(
+        &self,
+        target: &Target,
+        ids: &RoaringBitmap,
+        mut visit: impl FnMut(u32, Bounds),
+    ) -> Result<()> {
+        let (field, space) = self.vector_field(target)?;
+        let (probe, per_block) = (space.probe(&target.vector), space.codes_per_block());
+        let prefix = self.index.keys.of_entry(&entry(Kind::Codes, field.number, &[]), &[]);
+        let mut wanted = ids.iter().peekable();
+        each_numbered(self.rows, &prefix, &blocks_of(ids, per_block), &mut |number, block| {
+            let first = number.saturating_mul(per_block);
+            while let Some(id) = wanted.next_if(|id| *id < first.saturating_add(per_block)) {
+                // An earlier ID is of a block that has no row.
+                let start = id.checked_sub(first).map(|at| at as usize * space.code_bytes());
+                let bytes = start.and_then(|start| block.get(start..start + space.code_bytes()));
+                if let Some(code) = bytes.and_then(Code::decode) {
+                    visit(id, probe.bounds(code));
+                }
+            }
+            self.spend(4)
+        })
+    }
+
+    /// The distance of a key's original vector, if it has one.
+    pub(super) fn exact_distance(&self, target: &Target, key: &[u8]) -> Result<Option<f64>> {
+        let (field, _) = self.vector_field(target)?;
+        self.distance_in(target, &self.document(key, Some(&[&field.path]))?)
+    }
+
+    pub(super) fn distance_in(&self, target: &Target, document: &Document) -> Result<Option<f64>> {
+        let (field, space) = self.vector_field(target)?;
+        let vector = self.index.definition.vector((field, space), document)?;
+        Ok(vector.map(|vector| space.distance(&target.vector, &vector)))
+    }
+
+    pub(super) fn vector_field(&self, target: &Target) -> Result<(&Field, &Space)> {
+        match self.index.definition.numbered(target.field)? {
+            field @ Field { kind: Type::Vector(space), .. } => Ok((field, space)),
+            _ => Err(corrupt("the query is for another index")),
+        }
+    }
+
+    fn key(&self, id: u32) -> Result<Bytes> {
+        let mut key = Bytes::new();
+        self.each_summary(&RoaringBitmap::from_iter([id]), &mut |_, summary| {
+            key = Bytes::copy_from_slice(summary.key);
+            Ok(())
+        })?;
+        Ok(key)
+    }
+}

@@ -1,0 +1,318 @@
+//! The arguments of FT.SEARCH and FT.AGGREGATE.
+
+use std::cmp::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use frostem::Stemmer;
+
+use crate::aggregate::Pipeline;
+use crate::definition::{Definition, Flag, language};
+use crate::error::{Result, invalid, shown, unsupported};
+use crate::limits::MAX_RESULTS;
+use crate::part::{Cell, Hit};
+use crate::query::{self, Node, Options, Query};
+use crate::words::{Words, named};
+
+/// The most fields that one search may return or load.
+const MAX_COLUMNS: usize = 2048;
+
+/// The most arguments of a search. A connection's thread parses them.
+const MAX_ARGUMENTS: usize = 32_768;
+
+/// How the words of a query add up to a score.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scorer {
+    Bm25,
+    /// Frequencies are divided by that of the document's most frequent word.
+    TfIdf,
+    /// They are divided by the document's length.
+    TfIdfByLength,
+    /// Frequencies add up, and a union counts only its best branch.
+    DisMax,
+    /// Only the index's SCORE.
+    Constant,
+}
+
+const SCORERS: [(&str, Scorer); 6] = [
+    ("BM25STD", Scorer::Bm25),
+    ("BM25", Scorer::Bm25),
+    ("TFIDF", Scorer::TfIdf),
+    ("TFIDF.DOCNORM", Scorer::TfIdfByLength),
+    ("DISMAX", Scorer::DisMax),
+    ("DOCSCORE", Scorer::Constant),
+];
+
+/// Something to return of each document.
+#[derive(Clone, Debug)]
+pub(crate) struct Column {
+    /// The name of a field or a distance, or a path.
+    pub(crate) source: String,
+    pub(crate) name: Bytes,
+}
+
+/// Which command it is.
+pub(crate) enum Purpose {
+    Search,
+    Aggregate(Pipeline),
+    /// Counts, and needs no backfill.
+    Info,
+}
+
+/// A parsed search of one index.
+///
+/// Each store [runs](Search::run) it on its slots, and the parts make the [reply](Search::reply).
+pub struct Search {
+    pub(crate) purpose: Purpose,
+    pub(crate) query: Query,
+    pub(crate) dialect: u8,
+    pub(crate) scorer: Scorer,
+    pub(crate) shows_scores: bool,
+    /// Whether it returns whole documents, besides its columns.
+    pub(crate) shows_all: bool,
+    pub(crate) columns: Vec<Column>,
+    /// A field or a distance, and whether the order is descending.
+    pub(crate) sort: Option<(String, bool)>,
+    pub(crate) offset: usize,
+    pub(crate) count: usize,
+    /// Only keys after this one are hits.
+    pub(crate) after: Option<Bytes>,
+    timeout: Option<Duration>,
+}
+
+impl Search {
+    fn new(purpose: Purpose) -> Search {
+        Search {
+            purpose,
+            query: Query { filter: Node::All, nearest: None },
+            dialect: 1,
+            scorer: Scorer::Bm25,
+            shows_scores: false,
+            shows_all: false,
+            columns: Vec::new(),
+            sort: None,
+            offset: 0,
+            count: 0,
+            after: None,
+            timeout: None,
+        }
+    }
+
+    /// Parses the arguments of FT.SEARCH that follow the index's name.
+    ///
+    /// # Errors
+    /// An argument or the query is wrong, unsupported or beyond a limit.
+    pub fn parse(definition: &Definition, words: &[Bytes]) -> Result<Search> {
+        let search = Search { shows_all: true, count: 10, ..Search::new(Purpose::Search) };
+        search.with_arguments(definition, words)
+    }
+
+    /// The same for FT.AGGREGATE.
+    ///
+    /// # Errors
+    /// As for [`Search::parse`].
+    pub fn parse_aggregate(definition: &Definition, words: &[Bytes]) -> Result<Search> {
+        let search = Search::new(Purpose::Aggregate(Pipeline::default()));
+        Search { count: MAX_RESULTS, ..search }.with_arguments(definition, words)
+    }
+
+    /// Collects what FT.INFO reports. It may run while slots are stale.
+    pub fn info() -> Search {
+        Search::new(Purpose::Info)
+    }
+
+    /// Lists the first keys of the index, or those after a key, in order.
+    pub fn keys(after: Option<Bytes>, count: usize) -> Search {
+        Search { after, count: count.min(MAX_RESULTS), ..Search::new(Purpose::Search) }
+    }
+
+    /// The time that its client allows, if it has named one.
+    pub fn timeout(&self) -> Option<Duration> {
+        self.timeout
+    }
+
+    /// Whether it would be wrong while one of its slots is stale.
+    pub fn needs_backfill(&self) -> bool {
+        !matches!(self.purpose, Purpose::Info)
+    }
+
+    /// Whether its scores depend on all documents. Over several stores it then needs the sum of
+    /// their [statistics](Search::statistics).
+    pub fn needs_statistics(&self) -> bool {
+        let ranks_by_score = self.sort.is_none() && self.query.nearest.is_none() && self.count > 0;
+        (self.shows_scores || ranks_by_score && matches!(self.purpose, Purpose::Search))
+            && self.scorer != Scorer::Constant
+            && !self.query.scored_words().is_empty()
+    }
+
+    fn with_arguments(mut self, definition: &Definition, words: &[Bytes]) -> Result<Search> {
+        if words.len() > MAX_ARGUMENTS {
+            return invalid(format!("a search takes at most {MAX_ARGUMENTS} arguments"));
+        }
+        let words = &mut Words(words);
+        let text = words.word("the search")?;
+        let searched = definition.fields.iter().filter(|it| it.is_text() && !it.has(Flag::NoIndex));
+        let mut options = Options {
+            dialect: 1,
+            parameters: Default::default(),
+            stemmer: Some(definition.stemmer()),
+            keeps_stop_words: false,
+            text_fields: searched.map(|field| field.number).collect(),
+            slop: None,
+            in_order: false,
+        };
+        let mut has_content = true;
+        while let Some(option) = words.keyword() {
+            match (&mut self.purpose, option.as_str()) {
+                _ if options.take(&option, words, definition)? => {}
+                (_, "TIMEOUT") => {
+                    let milliseconds: u32 = words.number(&option)?;
+                    self.timeout =
+                        (milliseconds > 0).then(|| Duration::from_millis(milliseconds.into()));
+                }
+                (_, "SCORER") => {
+                    let name = words.text(&option)?;
+                    self.scorer = named(&SCORERS, name).map_or_else(|| unsupported(name), Ok)?;
+                }
+                (Purpose::Aggregate(_), "ADDSCORES") => self.shows_scores = true,
+                (Purpose::Aggregate(_), "LOAD") if words.eat("*") => self.shows_all = true,
+                (Purpose::Aggregate(_), "LOAD") => self.add_columns(words.counted(&option)?)?,
+                (Purpose::Aggregate(pipeline), _) => pipeline.add(&option, words)?,
+                (_, "NOCONTENT") => has_content = false,
+                _ => self.take_search_option(&option, words)?,
+            }
+        }
+        self.dialect = options.dialect;
+        self.query = query::parse(text, definition, &options)?;
+        self.complete(definition, has_content)
+    }
+
+    fn take_search_option(&mut self, option: &str, words: &mut Words<'_>) -> Result<()> {
+        match option {
+            "WITHSCORES" => self.shows_scores = true,
+            "RETURN" => {
+                self.shows_all = false;
+                self.add_columns(words.counted(option)?)?;
+            }
+            "LIMIT" => {
+                (self.offset, self.count) = (words.number(option)?, words.number(option)?);
+                if self.offset.saturating_add(self.count) > MAX_RESULTS {
+                    return invalid(format!("LIMIT exceeds the maximum of {MAX_RESULTS}"));
+                }
+            }
+            "SORTBY" if self.sort.is_some() => return invalid("SORTBY may be given only once"),
+            "SORTBY" => {
+                let name = words.text(option)?.trim_start_matches('@');
+                self.sort = Some((name.into(), !words.eat("ASC") && words.eat("DESC")));
+            }
+            // The count is always exact.
+            "WITHCOUNT" | "WITHOUTCOUNT" => {}
+            other => return unsupported(other),
+        }
+        Ok(())
+    }
+
+    fn add_columns(&mut self, mut words: Words<'_>) -> Result<()> {
+        while !words.is_empty() {
+            let source = words.text("RETURN")?.trim_start_matches('@');
+            let name = if words.eat("AS") { words.text("AS")? } else { source };
+            self.add_column(source, name)?;
+        }
+        Ok(())
+    }
+
+    fn add_column(&mut self, source: &str, name: &str) -> Result<()> {
+        if self.columns.len() == MAX_COLUMNS {
+            return invalid(format!("a search may return at most {MAX_COLUMNS} fields"));
+        } else if !self.columns.iter().any(|column| column.name == name) {
+            let name = Bytes::copy_from_slice(name.as_bytes());
+            self.columns.push(Column { source: source.into(), name });
+        }
+        Ok(())
+    }
+
+    /// Checks the names that the options use, and adds the columns that they imply.
+    fn complete(mut self, definition: &Definition, has_content: bool) -> Result<Search> {
+        let mut implied = Vec::from_iter(self.query.distances().iter().map(|it| it.0.to_owned()));
+        if let Some((name, _)) = &self.sort
+            && definition.field(name).is_none()
+            && !implied.contains(name)
+        {
+            return invalid(format!("Property {} not loaded nor in schema", shown(name)));
+        }
+        if let Purpose::Aggregate(pipeline) = &self.purpose {
+            for name in pipeline.inputs()? {
+                let is_known = self.shows_all
+                    || self.columns.iter().any(|column| column.name == name)
+                    || implied.iter().any(|it| it == name)
+                    || name == "__score" && self.shows_scores;
+                if definition.field(name).is_some() || name == "__key" {
+                    implied.push(name.into());
+                } else if !is_known {
+                    return invalid(format!("Property {} not loaded nor in schema", shown(name)));
+                }
+            }
+        } else if !has_content {
+            (self.shows_all, self.columns) = (false, Vec::new());
+        }
+        if self.shows_all || matches!(self.purpose, Purpose::Aggregate(_)) {
+            implied.iter().try_for_each(|name| self.add_column(name, name))?;
+        }
+        Ok(self)
+    }
+
+    /// The order of the reply. Ties are ordered by key, so all replicas agree.
+    pub(crate) fn order(&self, left: &Hit, right: &Hit) -> Ordering {
+        let order = match (&self.sort, &self.purpose) {
+            (Some((_, descends)), _) => {
+                Cell::order(left.sort.as_ref(), right.sort.as_ref(), *descends)
+            }
+            _ if self.query.nearest.is_some() => left.distance.total_cmp(&right.distance),
+            (None, Purpose::Search) => right.score.total_cmp(&left.score),
+            (None, _) => Ordering::Equal,
+        };
+        order.then_with(|| left.key.cmp(&right.key))
+    }
+}
+
+impl Options {
+    /// Takes an option that concerns the query. Returns false if this is none.
+    fn take(
+        &mut self,
+        option: &str,
+        words: &mut Words<'_>,
+        definition: &Definition,
+    ) -> Result<bool> {
+        match option {
+            "DIALECT" => match words.number(option)? {
+                dialect @ 1..=4 => self.dialect = dialect,
+                _ => return invalid("DIALECT must be 1 to 4"),
+            },
+            "PARAMS" => {
+                let (pairs, []) = words.counted(option)?.0.as_chunks() else {
+                    return invalid("PARAMS needs pairs of a name and a value");
+                };
+                self.parameters.extend(pairs.iter().map(|[name, it]| (name.clone(), it.clone())));
+            }
+            "VERBATIM" => self.stemmer = None,
+            "LANGUAGE" => {
+                let stemmer = Stemmer::new(language(words)?);
+                self.stemmer = self.stemmer.and(Some(stemmer));
+            }
+            "NOSTOPWORDS" => self.keeps_stop_words = true,
+            "SLOP" => self.slop = usize::try_from(words.number::<i64>(option)?).ok(),
+            "INORDER" => self.in_order = true,
+            "INFIELDS" => {
+                let names = words.counted(option)?.0;
+                let is_listed = |number: &u16| {
+                    definition
+                        .numbered(*number)
+                        .is_ok_and(|it| names.iter().any(|name| *name == it.name))
+                };
+                self.text_fields.retain(is_listed);
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+}

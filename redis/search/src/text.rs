@@ -1,0 +1,182 @@
+//! Cutting text into words, and matching terms against patterns.
+
+use std::borrow::Cow;
+
+/// The words that are neither indexed nor searched, unless a definition lists others.
+pub(crate) const STOP_WORDS: [&str; 33] = [
+    "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it",
+    "no", "not", "of", "on", "or", "such", "that", "the", "their", "then", "there", "these",
+    "they", "this", "to", "was", "will", "with",
+];
+
+/// Whether a byte belongs to a word without an escape.
+pub(crate) fn is_in_word(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
+}
+
+/// The words of a text, in lower case. A backslash makes the next character part of a word.
+pub(crate) fn words(text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let mut bytes = text.iter().copied();
+    std::iter::from_fn(move || {
+        let mut word = Vec::new();
+        while let Some(byte) = bytes.next() {
+            match byte {
+                b'\\' => word.extend(bytes.next()),
+                _ if is_in_word(byte) => word.push(byte),
+                _ if word.is_empty() => {}
+                _ => break,
+            }
+        }
+        (!word.is_empty()).then(|| lower(word))
+    })
+}
+
+/// Text in lower case. Of bytes that are not UTF-8, only ASCII letters change.
+pub(crate) fn lower(mut text: Vec<u8>) -> Vec<u8> {
+    match str::from_utf8(&text) {
+        // One by one, because the last letter of a prefix must not get its final form.
+        Ok(unicode) if !unicode.is_ascii() => {
+            let folded = |letter| if letter == 'ς' { 'σ' } else { letter };
+            String::from_iter(unicode.chars().flat_map(char::to_lowercase).map(folded)).into()
+        }
+        _ => {
+            text.make_ascii_lowercase();
+            text
+        }
+    }
+}
+
+/// Longer words are not stemmed: they are no words of a language.
+const MAX_STEMMED_BYTES: usize = 128;
+
+/// The stem of a word in lower case.
+pub(crate) fn stem(stemmer: frostem::Stemmer, word: &[u8]) -> Cow<'_, [u8]> {
+    let text = str::from_utf8(word).ok().filter(|text| text.len() <= MAX_STEMMED_BYTES);
+    match text.map(|text| stemmer.stem(text)) {
+        Some(Cow::Owned(stem)) => Cow::Owned(stem.into_bytes()),
+        Some(Cow::Borrowed(stem)) => Cow::Borrowed(stem.as_bytes()),
+        None => Cow::Borrowed(word),
+    }
+}
+
+/// A part of a pattern.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Piece {
+    Literal(Vec<u8>),
+    /// `?`: one character.
+    One,
+    /// `*`: any number of them.
+    Any,
+}
+
+/// Which terms a query names.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Pattern {
+    Exact(Vec<u8>),
+    Wildcard(Vec<Piece>),
+    /// Those within this Levenshtein distance.
+    Fuzzy(Vec<u8>, usize),
+}
+
+impl Pattern {
+    /// What all its terms start with.
+    pub(crate) fn prefix(&self) -> &[u8] {
+        match self {
+            Pattern::Exact(term) => term,
+            Pattern::Wildcard(pieces) if let Some(Piece::Literal(start)) = pieces.first() => start,
+            _ => &[],
+        }
+    }
+
+    pub(crate) fn matches(&self, term: &[u8]) -> bool {
+        match self {
+            Pattern::Exact(wanted) => wanted == term,
+            Pattern::Wildcard(pieces) => matches_pieces(pieces, term),
+            Pattern::Fuzzy(wanted, distance) => {
+                let [wanted, term] = [wanted, term].map(String::from_utf8_lossy);
+                wanted.chars().count().abs_diff(term.chars().count()) <= *distance
+                    && strsim::levenshtein(&wanted, &term) <= *distance
+            }
+        }
+    }
+
+    pub(crate) fn to_lower(&self) -> Pattern {
+        let piece = |piece: &Piece| match piece {
+            Piece::Literal(text) => Piece::Literal(lower(text.clone())),
+            other => other.clone(),
+        };
+        match self {
+            Pattern::Exact(term) => Pattern::Exact(lower(term.clone())),
+            Pattern::Wildcard(pieces) => Pattern::Wildcard(pieces.iter().map(piece).collect()),
+            Pattern::Fuzzy(term, distance) => Pattern::Fuzzy(lower(term.clone()), *distance),
+        }
+    }
+}
+
+/// After a mismatch, only the last `*` takes one more character, so the time is never exponential.
+fn matches_pieces<'a>(mut pieces: &'a [Piece], mut term: &'a [u8]) -> bool {
+    let mut retry = None;
+    loop {
+        let next = match pieces.split_first() {
+            None if term.is_empty() => return true,
+            None => None,
+            Some((Piece::Any, [])) => return true,
+            Some((Piece::Any, rest)) => Some(*retry.insert((rest, term))),
+            Some((Piece::One, rest)) => after_character(term).map(|term| (rest, term)),
+            Some((Piece::Literal(text), rest)) => term.strip_prefix(&text[..]).map(|it| (rest, it)),
+        };
+        let again = || {
+            retry = retry.and_then(|(pieces, term)| Some((pieces, after_character(term)?)));
+            retry
+        };
+        let Some(next) = next.or_else(again) else { return false };
+        (pieces, term) = next;
+    }
+}
+
+fn after_character(text: &[u8]) -> Option<&[u8]> {
+    let rest = text.get(1..)?;
+    rest.get(rest.iter().take_while(|byte| *byte & 0xc0 == 0x80).count()..)
+}
+
+/// For each position at which they may start, how many other positions lie between the nearest
+/// choice of one from each list. Each list is sorted.
+pub(crate) fn gaps(lists: &[Vec<usize>], in_order: bool) -> impl Iterator<Item = usize> {
+    let next =
+        |list: &Vec<usize>, from: usize| list.get(list.partition_point(|it| *it < from)).copied();
+    let last = move |start: usize| match in_order {
+        true => lists.iter().try_fold(start, |from, list| Some(next(list, from)? + 1)),
+        false => lists.iter().try_fold(start, |end, list| Some(end.max(next(list, start)? + 1))),
+    };
+    let starts = lists.iter().take(if in_order { 1 } else { lists.len() }).flatten();
+    starts.map(move |start| {
+        last(*start).map_or(usize::MAX, |end| (end - start).saturating_sub(lists.len()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_cut_at_punctuation_unless_that_is_escaped() {
+        let found = words(r"Hello, WORLD_1 e\-mail  Äpfel.ΟΔΟΣ\".as_bytes());
+        let found = Vec::from_iter(found.map(|word| String::from_utf8(word).unwrap()));
+        assert_eq!(found, ["hello", "world_1", "e-mail", "äpfel", "οδοσ"]);
+    }
+
+    #[test]
+    fn a_star_takes_any_characters_and_a_question_mark_one() {
+        let literal = |text: &str| Piece::Literal(text.into());
+        let pattern = Pattern::Wildcard(vec![Piece::Any, literal("ab"), Piece::One, literal("c")]);
+        let found = ["abxc", "ababäc", "abc", "abxcd", ""].map(|it| pattern.matches(it.as_bytes()));
+        assert_eq!(found, [true, true, false, false, false]);
+    }
+
+    #[test]
+    fn slop_counts_the_words_in_between() {
+        let lists = [vec![3, 9], vec![1, 6]];
+        assert_eq!([false, true].map(|in_order| gaps(&lists, in_order).min()), [Some(1), Some(2)]);
+        assert!(gaps(&[vec![0], vec![0]], true).eq([usize::MAX]), "one word is not two");
+    }
+}

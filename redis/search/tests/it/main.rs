@@ -1,0 +1,12 @@
+//! The search crate alone, on rows and documents in memory.
+
+#[cfg(test)]
+mod aggregates;
+#[cfg(test)]
+mod model;
+#[cfg(test)]
+mod queries;
+#[cfg(test)]
+mod support;
+#[cfg(test)]
+mod vectors;

@@ -1,0 +1,178 @@
+//! What the connection does for the `FT.*` commands that ask the stores, and for a flush.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use neokv_encoding::audit::Actor;
+use neokv_encoding::catalog::INDEXES;
+use neokv_encoding::slot::slot_of;
+use neokv_resp::{Protocol, Reply};
+use neokv_search::{Part, Search};
+use tokio::time::Instant;
+
+use super::coordinator::collect;
+use super::part::KEYS_PER_PAGE;
+use crate::catalog::indexes::{self, Job, Listed, Task, refusal};
+use crate::command::{CommandResult, audit, catalog, table};
+use crate::error::CommandError;
+use crate::machine::LogCommand;
+use crate::peers::rpc::SearchPart;
+use crate::peers::rpc::search_part::Kind;
+use crate::server::Context;
+use crate::server::leader::loads;
+use crate::server::leader::unattended::Unattended;
+use crate::server::remote::Origin;
+use crate::session::Session;
+use crate::state::host::Host;
+
+/// The longest TIMEOUT. A search keeps a thread and a snapshot for that long.
+const MAX_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// More hits are not merged on a thread that serves connections.
+const MAX_INLINE_HITS: usize = 2048;
+
+fn crashed(_: tokio::task::JoinError) -> CommandError {
+    CommandError::custom("ERR internal error; see the log")
+}
+
+/// One command on one index.
+pub(crate) struct Request {
+    context: Arc<Context>,
+    actor: Actor,
+    /// The stored namespace.
+    namespace: u32,
+    protocol: Protocol,
+    seed: u64,
+}
+
+impl Request {
+    pub(crate) fn new(context: &Arc<Context>, session: &mut Session) -> Request {
+        let (actor, namespace) = (audit::actor(session), context.keyspace(session));
+        let (context, protocol, seed) = (Arc::clone(context), session.protocol, session.seed());
+        Request { context, actor, namespace, protocol, seed }
+    }
+
+    pub(crate) async fn run(self, Job { index, task }: Job) -> CommandResult {
+        match task {
+            Task::Search(search, words) => {
+                let parts = self.ask(&index, (Kind::Search, words), &search).await?;
+                let (hits, protocol) = (parts.iter().flat_map(Part::keys).count(), self.protocol);
+                let merge = move || search.reply(parts, protocol);
+                if hits <= MAX_INLINE_HITS {
+                    return Ok(merge());
+                }
+                neokv_raftstore::spawn_blocking(merge).await.map_err(crashed)
+            }
+            Task::Aggregate(search, words) => {
+                let end = self.end(&search);
+                let parts = self.ask(&index, (Kind::Aggregate, words), &search).await?;
+                self.aggregate(&index, search, parts, end).await
+            }
+            Task::Info => {
+                let parts = self.ask(&index, (Kind::Info, Vec::new()), &Search::info()).await?;
+                Ok(index.definition.info(index.name.into(), &parts, self.protocol))
+            }
+            Task::DropWithKeys => {
+                self.delete_keys(&index).await?;
+                let owner = self.actor.namespace.unwrap_or_default();
+                let edit = move |it: &mut _| indexes::remove(it, owner, &index).map(|()| Reply::Ok);
+                Ok(catalog::audited(&*self.context, self.actor, edit).await?)
+            }
+        }
+    }
+
+    fn end(&self, search: &Search) -> Instant {
+        let time = search.timeout().unwrap_or(self.context.settings.config.write_timeout);
+        Instant::now() + time.min(MAX_TIMEOUT)
+    }
+
+    async fn ask(
+        &self,
+        index: &Listed,
+        (kind, words): (Kind, Vec<Bytes>),
+        search: &Search,
+    ) -> Result<Vec<Part>, CommandError> {
+        let (namespace, index, kind) = (self.namespace, index.number, kind.into());
+        let request = SearchPart { namespace, index, kind, words, ..SearchPart::default() };
+        collect(&self.context, request, search.needs_statistics(), self.end(search)).await
+    }
+
+    async fn aggregate(
+        &self,
+        index: &Listed,
+        search: Search,
+        parts: Vec<Part>,
+        end: Instant,
+    ) -> CommandResult {
+        let context = &self.context;
+        let _turn = loads::read_turn(context, self.namespace).await?;
+        let max_bytes = usize::try_from(context.max_reply_bytes()).unwrap_or(usize::MAX);
+        let meter = context.services.tenants().meter(self.namespace);
+        let work = move || {
+            let _meter = meter;
+            search.aggregate(parts, max_bytes, &|| Instant::now() >= end)
+        };
+        let ran = neokv_raftstore::spawn_blocking(work).await;
+        let table = ran.map_err(crashed)?;
+        let memory = (&context.clients.budget, self.actor.namespace.unwrap_or_default());
+        let name = ((self.namespace, index.number), self.seed);
+        context.services.state().indexes.open_cursor(
+            name,
+            table.map_err(refusal)?,
+            memory,
+            self.protocol,
+        )
+    }
+
+    /// Deletes the documents of an index, a page at a time. After an error the index remains.
+    async fn delete_keys(&self, index: &Listed) -> Result<(), CommandError> {
+        let mut after = None;
+        loop {
+            let search = Search::keys(after.clone(), KEYS_PER_PAGE);
+            let parts = self.ask(index, (Kind::Keys, Vec::from_iter(after)), &search).await?;
+            // Beyond one page, a store may have keys that it has not listed yet.
+            let keys = BTreeSet::from_iter(parts.iter().flat_map(Part::keys));
+            let page = Vec::from_iter(keys.into_iter().take(KEYS_PER_PAGE));
+            for reply in join_all(page.iter().map(|key| self.delete(key))).await {
+                if let Reply::Error(text) = reply {
+                    return Err(CommandError::Custom(text));
+                }
+            }
+            after = page.last().map(|key| (*key).clone());
+            if page.len() < KEYS_PER_PAGE {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn delete(&self, key: &Bytes) -> Reply {
+        let (namespace, args) = (self.namespace, vec!["del".into(), key.clone()]);
+        let Some(command) = table::find_logged(&args) else { return CommandError::Syntax.reply() };
+        let (context, origin) = (&self.context, Origin::direct(namespace, Protocol::Resp2));
+        let command = LogCommand::Client { namespace, command, args };
+        Unattended { context, origin, slot: slot_of(key), command, is_essential: false }.run().await
+    }
+}
+
+/// Drops the indexes of a client's namespace, after its database 0 was flushed.
+pub(crate) fn drop_all(
+    context: &Context,
+    session: &Session,
+) -> impl Future<Output = Result<(), Reply>> + use<> {
+    let owner = session.namespace();
+    let has_any = context.schema.catalog().current().entries(owner, INDEXES).next().is_some();
+    let edit = move |catalog: &mut neokv_encoding::catalog::Catalog| {
+        catalog.clear(owner, INDEXES);
+        Ok(())
+    };
+    let dropping = has_any.then(|| catalog::audited(context, audit::actor(session), edit));
+    async move {
+        let Some(dropping) = dropping else { return Ok(()) };
+        let failed =
+            |error| format!("ERR the keys were deleted, but failed to drop their indexes: {error}");
+        dropping.await.map_err(|error| Reply::error(failed(error)))
+    }
+}

@@ -1,0 +1,28 @@
+//! Search indexes: keeping them current on this store, and running a search on all that it needs.
+//!
+//! ```text
+//! apply ──► engine: queue of changed keys ──► indexer ──► index rows in RocksDB
+//!                                                ▲              │
+//! client ──► coordinator ══► each store's part: ReadIndex, a pass, the search itself
+//! ```
+//!
+//! | module | what it does |
+//! | --- | --- |
+//! | [`source`] | shows the engine to [`neokv_search`] |
+//! | [`definitions`] | creates and drops this store's indexes as the catalog says |
+//! | [`indexer`] | passes over the queue, and the backfill |
+//! | [`part`] | searches some Regions of this store |
+//! | [`coordinator`] | chooses the stores, and asks them |
+//! | [`commands`] | turns their parts into replies |
+//! | [`verify`] | checks the indexes of a directory |
+//!
+//! **Invariant:** in every state, also after a crash, a key with an index's prefix is indexed as it
+//! is stored, or is queued, or is in a stale slot.
+
+pub(crate) mod commands;
+mod coordinator;
+mod definitions;
+pub(crate) mod indexer;
+pub(crate) mod part;
+mod source;
+pub(super) mod verify;

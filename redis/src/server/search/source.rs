@@ -1,0 +1,123 @@
+//! The engine as the rows and the documents of an index.
+
+use bytes::Bytes;
+use neokv_commands::command::documents::Stored;
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{decode_metadata_prefix, metadata_slot_prefix};
+use neokv_encoding::slot::SLOTS;
+use neokv_encoding::{DecodeError, metadata};
+use neokv_engine::{Direction, Durability, Engine, EngineError, KeyRange, Read};
+use neokv_search::{Batch, Document, Documents, Error, KeyType, Result, Rows, Visit};
+
+use crate::error::CommandError;
+
+/// The limit on the values that are indexed of one document. It must be the same on all stores.
+pub(super) const MAX_DOCUMENT_BYTES: u64 = 64 << 20;
+
+/// The index rows in one state of the engine, or in its newest.
+pub(super) struct IndexRows<'a>(pub(super) &'a dyn Read);
+
+impl Rows for IndexRows<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        Ok(self.0.get(Family::Default, key).map_err(unreadable)?.map(|value| value.to_vec()))
+    }
+
+    fn scan(&self, start: &[u8], end: &[u8], visit: Visit<'_>) -> Result<()> {
+        let range = KeyRange::new(start, end);
+        let mut rows =
+            self.0.cursor(Family::Default, range, Direction::Forward).map_err(unreadable)?;
+        while let Some((key, value)) = rows.next().map_err(unreadable)? {
+            if !visit(key, value)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Corrupt index rows can be derived again.
+fn unreadable(error: EngineError) -> Error {
+    match error {
+        EngineError::Corruption { .. } => {
+            tracing::error!(%error, "failed to read a search index");
+            Error::Corrupt(DecodeError::Invalid {
+                what: "index",
+                why: "a file has a wrong checksum",
+            })
+        }
+        other => storage(other),
+    }
+}
+
+/// Writes what a batch holds. It needs no sync: after a crash, the queue is as old as these rows.
+pub(super) fn write(engine: &Engine, batch: &Batch<'_>) -> Result<()> {
+    let mut rows = engine.sized_log_batch(batch.bytes());
+    for (key, value) in batch.take() {
+        match value {
+            Some(value) => rows.put(Family::Default, key, value),
+            None => rows.delete(Family::Default, key),
+        }
+    }
+    if rows.is_empty() {
+        Ok(())
+    } else {
+        engine.write_log(rows, Durability::Buffered).map_err(storage)
+    }
+}
+
+pub(super) fn storage(error: EngineError) -> Error {
+    Error::Storage(error.to_string())
+}
+
+/// The keys of a namespace.
+pub(super) struct Keys<'a>(pub(super) Stored<'a>);
+
+impl Documents for Keys<'_> {
+    fn read(&self, key: &[u8], kind: KeyType, paths: Option<&[&str]>) -> Result<Option<Document>> {
+        let kind =
+            if kind == KeyType::Json { metadata::KeyType::Json } else { metadata::KeyType::Hash };
+        let mut values = Vec::new();
+        let visit =
+            &mut |path: &[u8], value, expire_ms| values.push((path.to_vec(), value, expire_ms));
+        let found = self.0.read((key, kind), paths, visit).map_err(|error| match error {
+            CommandError::Engine(error) => Error::Storage(error.to_string()),
+            // One corrupt or excessive document must not stop all indexes.
+            other => Error::Invalid(other.to_string().trim_start_matches("ERR ").into()),
+        })?;
+        Ok(found.map(|expire_ms| {
+            let mut document = Document::new(expire_ms);
+            values
+                .into_iter()
+                .for_each(|(path, value, expire_ms)| document.push(path, value, expire_ms));
+            document
+        }))
+    }
+
+    fn keys(
+        &self,
+        prefixes: &[Bytes],
+        (slot, name): (u16, &[u8]),
+        visit: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> Result<()> {
+        let Stored { read, namespace, .. } = self.0;
+        let row = |slot, name: &[u8]| [&metadata_slot_prefix(slot, namespace)[..], name].concat();
+        let first = prefixes.first().map_or(&[][..], |prefix| prefix);
+        let range = KeyRange::new(row(slot, name.max(first)), SLOTS.to_be_bytes());
+        let mut rows = read.cursor(Family::Metadata, range, Direction::Forward).map_err(storage)?;
+        while let Some((key, _)) = rows.next().map_err(storage)? {
+            let (slot, owner) = decode_metadata_prefix(key)?;
+            let name = key.get(metadata_slot_prefix(slot, owner).len()..).unwrap_or_default();
+            // The first prefix that this name has, or that is still to come in its slot.
+            let passed = prefixes.partition_point(|it| it[..] < *name && !name.starts_with(it));
+            let next = match prefixes.get(passed).filter(|_| owner == namespace) {
+                Some(prefix) if !name.starts_with(prefix) => row(slot, prefix),
+                Some(_) if visit(name) => continue,
+                Some(_) => break,
+                None if owner < namespace => row(slot, first),
+                None => row(slot + 1, first),
+            };
+            rows.seek(&next).map_err(storage)?;
+        }
+        Ok(())
+    }
+}

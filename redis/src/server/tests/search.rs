@@ -1,0 +1,216 @@
+//! Search indexes on a standalone node. The simulator and the tests of processes cover clusters.
+
+use std::sync::atomic::Ordering;
+
+use neokv_encoding::family::Family;
+use neokv_engine::Durability;
+use neokv_search::Index;
+
+use super::namespace;
+use super::setups::{standalone, until};
+use crate::node::{Deployment, Node};
+use crate::server::tools::verify_indexes;
+use crate::state::search::MIN_QUEUE_LIMIT;
+use crate::testing::client::Client;
+use crate::testing::stores::settings;
+
+const PATIENT: &[&str] = &["--write-timeout=60s"];
+const CREATE: (&str, &str) = ("FT.CREATE i PREFIX 2 d: e: SCHEMA t TAG n NUMERIC", "OK");
+const TAGGED: &str = "FT.SEARCH i @t:{x} NOCONTENT SORTBY n";
+const COUNT: &str = "FT.SEARCH i * LIMIT 0 0";
+
+async fn fill(client: &mut Client, count: usize) {
+    client.pipeline(&Vec::from_iter((0..count).map(|it| format!("HSET d:{it} t x n {it}")))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_sees_every_way_to_change_a_key() {
+    for (regions, packed) in [(1, "--packed-bytes=1024"), (16, "--packed-bytes=0")] {
+        let (node, port, _dir) = standalone(regions, &[PATIENT[0], packed]).await;
+        let mut client = Client::connect(port).await;
+        client.check(&[("HSET d:1 t x n 1", "2"), ("HSET other t x", "1"), CREATE]).await;
+        for (writes, expected) in [
+            ("SET d:string x", "[1 d:1]"),
+            ("HSET e:2 t x n 2", "[2 d:1 e:2]"),
+            ("HINCRBY d:1 n 5", "[2 e:2 d:1]"),
+            ("RENAME other d:3", "[3 e:2 d:1 d:3]"),
+            ("MULTI; HSET d:1 t y; COPY e:2 d:4; EXEC", "[3 d:4 e:2 d:3]"),
+            ("EVAL return(redis.call([[hdel]],[[d:3]],[[t]])) 0", "[2 d:4 e:2]"),
+            ("MOVE d:4 1", "[1 e:2]"),
+            ("HSET e:2 n many", "[0]"),
+            ("HSET e:2 n 2", "[1 e:2]"),
+            ("SWAPDB 0 1", "[1 d:4]"),
+            ("SET d:4 x", "[0]"),
+        ] {
+            client.pipeline(&Vec::from_iter(writes.split("; "))).await;
+            assert_eq!(client.ask(TAGGED).await, expected, "{writes}");
+        }
+        node.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn json_is_indexed_and_returned_by_its_paths() {
+    let (node, port, _dir) = standalone(3, PATIENT).await;
+    let create = "FT.CREATE j ON JSON SCHEMA $.tags[*] AS tags TAG $.a.n AS n NUMERIC";
+    let steps = [
+        (create, "OK"),
+        (r#"JSON.SET k $ '{"tags":["x","y"],"a":{"n":1}}'"#, "OK"),
+        ("JSON.NUMINCRBY k $.a.n 1", "[2]"),
+        ("FT.SEARCH j @tags:{y}@n:[2]", r#"[1 k [$ {"tags":["x","y"],"a":{"n":2}}]]"#),
+        ("FT.SEARCH j * RETURN 2 tags $.a", r#"[1 k [tags x $.a {"n":2}]]"#),
+    ];
+    let mut client = Client::connect(port).await;
+    client.check(&steps).await;
+    assert!(
+        client.ask("FT.CREATE b ON JSON SCHEMA $[ AS a TAG").await.contains("invalid JSON path")
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_has_expired_is_gone_before_it_is_purged() {
+    let (node, port, _dir) = standalone(3, &[PATIENT[0], "--expire-interval=1h"]).await;
+    let mut client = Client::connect(port).await;
+    fill(&mut client, 3).await;
+    client.check(&[CREATE, (TAGGED, "[3 d:0 d:1 d:2]")]).await;
+    client.pipeline(&["PEXPIRE d:0 20", "HPEXPIRE d:1 20 FIELDS 1 t", "EXPIRE d:2 9000"]).await;
+    tokio::time::sleep(std::time::Duration::from_millis(30)).await;
+    let rest = "[2 d:1 [n 1] d:2 [n 2 t x]]";
+    client.check(&[(TAGGED, "[1 d:2]"), ("FT.SEARCH i *", rest)]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_ends_with_a_drop_or_a_flush_of_its_database() {
+    let (node, port, _dir) = standalone(3, PATIENT).await;
+    let (mut client, unknown) = (Client::connect(port).await, (COUNT, "Unknown index name"));
+    fill(&mut client, 2100).await;
+    let refused = "ERR Command 'ft.search' not allowed inside a transaction";
+    let steps = [
+        &[CREATE, (CREATE.0, "Index already exists"), ("FT._LIST", "[i]"), (COUNT, "[2100]")][..],
+        &[("MULTI", "OK"), (COUNT, refused), ("DISCARD", "OK")],
+        &[("FT.DROPINDEX i", "OK"), unknown, ("DBSIZE", "2100")],
+        &[CREATE, ("SET d:string x", "OK"), ("FT.DROPINDEX i DD", "OK"), unknown, ("DBSIZE", "1")],
+        &[CREATE, ("SELECT 1", "OK"), (CREATE.0, "Cannot create index on db != 0")],
+        &[("FLUSHDB", "OK"), ("SELECT 0", "OK"), (COUNT, "[0]"), ("FLUSHDB", "OK"), unknown],
+        // Inside a transaction the index stays, and loses its documents.
+        &[CREATE, ("HSET d:1 t x", "1"), (COUNT, "[1]")],
+        &[("MULTI", "OK"), ("FLUSHALL", "QUEUED"), ("EXEC", "[OK]"), (COUNT, "[0]")],
+    ];
+    client.check(&steps.concat()).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_shows_only_what_its_client_may_read() {
+    let (node, port, _dir) = standalone(1, PATIENT).await;
+    node.context().schema.learn([namespace(1, "shop", "blue")]);
+    let (mut admin, mut other) = (Client::connect(port).await, Client::connect(port).await);
+    admin
+        .check(&[
+            ("HSET d:1 t x", "1"),
+            CREATE,
+            ("FT.CREATE narrow PREFIX 1 d:1 SCHEMA t TAG", "OK"),
+        ])
+        .await;
+    admin.check(&[("ACL SETUSER u on >p +@search %R~d:*", "OK")]).await;
+    let denied = "NOPERM No permissions to access the keys of this index";
+    let steps = [
+        &[
+            ("AUTH u p", "OK"),
+            ("FT._LIST", "[narrow]"),
+            ("FT.SEARCH narrow * NOCONTENT", "[1 d:1]"),
+        ][..],
+        &[(COUNT, denied), ("FT.INFO i", denied), ("FT.DROPINDEX i", denied)],
+        &[("FT.DROPINDEX narrow DD", denied), ("FT.CREATE all SCHEMA t TAG", denied)],
+        &[("FT.CREATE own PREFIX 1 d: SCHEMA t TAG", "OK")],
+        &[
+            ("AUTH blue", "OK"),
+            ("FT._LIST", "[]"),
+            CREATE,
+            ("HSET d:2 t x", "1"),
+            (TAGGED, "[1 d:2]"),
+        ],
+        &[("FLUSHALL", "OK")],
+    ];
+    other.check(&steps.concat()).await;
+    admin.check(&[(TAGGED, "[1 d:1]")]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cursor_belongs_to_its_index() {
+    let (node, port, _dir) = standalone(3, PATIENT).await;
+    let mut client = Client::connect(port).await;
+    fill(&mut client, 3).await;
+    client.check(&[CREATE, ("FT.CREATE j SCHEMA t TAG", "OK")]).await;
+    let first = client.ask("FT.AGGREGATE i * SORTBY 1 @n WITHCURSOR COUNT 1").await;
+    let id = first.strip_prefix("[[3 [n 0]] ").unwrap().trim_end_matches(']');
+    assert!(client.ask(&format!("FT.CURSOR READ j {id}")).await.starts_with("Cursor not found"));
+    let read = format!("FT.CURSOR READ i {id} COUNT 5");
+    assert_eq!(client.ask(&read).await, "[[3 [n 1] [n 2]] 0]");
+    assert!(client.ask(&read).await.starts_with("Cursor not found"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_writes_of_indexed_keys_wait_for_the_indexer() {
+    let (node, port, _dir) = standalone(1, &["--write-timeout=60s"]).await;
+    let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
+    client.check(&[CREATE, (COUNT, "[0]")]).await;
+    let indexes = &node.context().services.state().indexes;
+    let stalled = indexes.indexer.lock().await;
+    fill(&mut client, MIN_QUEUE_LIMIT + 1).await;
+    indexes.queue_limit.store(MIN_QUEUE_LIMIT, Ordering::Relaxed);
+    client.send("HSET d:late t x").await;
+    while indexes.throttled.load(Ordering::Relaxed) == 0 {
+        other.check(&[("SET other 1", "OK")]).await;
+    }
+    other.check(&[("SET other 2", "OK"), ("EXISTS d:late", "0")]).await;
+    let late = other.ask("FT.SEARCH i * TIMEOUT 10").await;
+    assert!(late.starts_with("TRYAGAIN failed to search all keys"), "{late}");
+    drop(stalled);
+    assert_eq!(client.receive().await, "1");
+    client.check(&[(COUNT, "[258]")]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_needs_no_backfill_and_a_corrupt_index_gets_one() {
+    let (node, port, dir) = standalone(1, PATIENT).await;
+    let mut client = Client::connect(port).await;
+    client.check(&[CREATE, (COUNT, "[0]")]).await;
+    fill(&mut client, 100).await;
+    client.check(&[(COUNT, "[100]")]).await;
+    drop(client);
+    node.stop().await;
+
+    // Without the indexer's task, these writes stay queued.
+    let node = Node::open(settings(&dir, PATIENT), Deployment::standalone(1)).await.unwrap();
+    let (mut pipeline, _socket) = super::connect(node.context()).await;
+    assert_eq!(super::run(&mut pipeline, &["HSET d:new t x", "DEL d:1 d:2"]).await, ["1", "2"]);
+    drop(pipeline);
+    node.stop().await;
+
+    let mut node = Node::open(settings(&dir, PATIENT), Deployment::standalone(1)).await.unwrap();
+    let engine = node.context().engine.clone();
+    let report = verify_indexes(&engine, &[]);
+    assert_eq!((report.documents, report.is_partial, &report.problems[..]), (100, true, &[][..]));
+    assert_eq!(engine.changed_keys().len(), 3);
+    let mut client = Client::connect(node.serve().await.unwrap()).await;
+    client.check(&[(COUNT, "[99]")]).await;
+
+    let indexer = node.context().services.state().indexes.indexer.lock().await;
+    let rows = Index::row_range(*indexer.open.as_ref().unwrap().indexes.keys().next().unwrap());
+    drop(indexer);
+    let mut batch = engine.log_batch();
+    batch.put(Family::Default, [rows.start, b"kd:3".into()].concat(), "?");
+    engine.write_log(batch, Durability::Buffered).unwrap();
+    assert!(verify_indexes(&engine, &[]).problems[0].contains("corrupt"));
+    client.check(&[("DEL d:3", "1")]).await;
+    until(&mut client, COUNT, |reply| reply == "[98]").await;
+    assert_eq!(verify_indexes(&engine, &[]).problems, [""; 0]);
+    drop(engine);
+    node.stop().await;
+}

@@ -1,0 +1,171 @@
+//! What the indexer and the searches of a store share.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+
+use neokv_encoding::catalog::Catalog;
+use neokv_engine::FrozenEngine;
+use neokv_resp::{Protocol, Reply};
+use neokv_search::{Cache, Index, Table};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::error::CommandError;
+use crate::process::budget::{Budget, Reservation, Shares};
+
+/// Writes never wait for a queue of at most this many keys.
+pub(crate) const MIN_QUEUE_LIMIT: usize = 256;
+
+/// A stored namespace, and the number of an index.
+pub(crate) type IndexId = (u32, u64);
+
+/// The indexes of a store in one state.
+pub(crate) type IndexMap = Arc<BTreeMap<IndexId, Arc<Index>>>;
+
+pub(crate) struct Indexes {
+    /// Held during a pass.
+    pub(crate) indexer: Arc<tokio::sync::Mutex<Indexer>>,
+    pub(crate) cache: Arc<Cache>,
+    /// Starts the next pass at once.
+    pub(crate) wake: Notify,
+    /// Signals the end of a pass.
+    pub(crate) passed: Notify,
+    /// The queued keys above which their writers wait.
+    pub(crate) queue_limit: AtomicUsize,
+    pub(crate) status: Mutex<Status>,
+    /// The batches of writes that have waited.
+    pub(crate) throttled: AtomicU64,
+    cursors: Mutex<BTreeMap<(IndexId, u64), Cursor>>,
+}
+
+/// What a pass leaves to the next.
+#[derive(Default)]
+pub(crate) struct Indexer {
+    /// `None` before the first pass and after one that failed: the rows must be read again.
+    pub(crate) open: Option<Open>,
+    /// The result of the last pass, while searches use it.
+    pub(crate) last: Weak<View>,
+    /// The index that had the last turn of the backfill.
+    pub(crate) backfilled: IndexId,
+}
+
+/// The indexes of a store, and what they were opened for.
+pub(crate) struct Open {
+    pub(crate) indexes: IndexMap,
+    pub(crate) catalog: Arc<Catalog>,
+    /// The order of the databases.
+    pub(crate) order: u64,
+}
+
+/// Keys, and indexes that describe exactly them.
+pub(crate) struct View {
+    pub(crate) keys: FrozenEngine,
+    /// A later state with the index rows, if a pass has written any.
+    pub(crate) rows: Option<FrozenEngine>,
+    pub(crate) indexes: IndexMap,
+}
+
+/// How the indexes of this store stood after the last pass.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Status {
+    pub(crate) indexes: u64,
+    pub(crate) documents: u64,
+    pub(crate) failures: u64,
+    /// Summed over all indexes.
+    pub(crate) stale_slots: u64,
+    /// The last instant at which all earlier writes were indexed.
+    pub(crate) current_at: Option<Instant>,
+}
+
+/// The rest of an aggregation.
+struct Cursor {
+    table: Table,
+    expires: Instant,
+    _memory: Reservation,
+}
+
+impl Default for Indexes {
+    fn default() -> Indexes {
+        Indexes::new(&Shares::default())
+    }
+}
+
+impl Indexes {
+    pub(crate) fn new(shares: &Shares) -> Indexes {
+        Indexes {
+            indexer: Arc::default(),
+            cache: Cache::new(shares.graphs),
+            wake: Notify::new(),
+            passed: Notify::new(),
+            queue_limit: AtomicUsize::new(4 * MIN_QUEUE_LIMIT),
+            status: Mutex::default(),
+            throttled: AtomicU64::new(0),
+            cursors: Mutex::default(),
+        }
+    }
+
+    /// Whether writers of indexed keys must wait while this many are queued.
+    pub(crate) fn is_behind(&self, queued: usize) -> bool {
+        queued > self.queue_limit.load(Ordering::Relaxed)
+    }
+
+    /// Answers with the first page of a table, and keeps the rest under an ID made from `seed`.
+    pub(crate) fn open_cursor(
+        &self,
+        (index, seed): (IndexId, u64),
+        mut table: Table,
+        (budget, owner): (&Arc<Budget>, u32),
+        protocol: Protocol,
+    ) -> Result<Reply, CommandError> {
+        let page = table.read(None, protocol);
+        let Some(idle) = table.max_idle() else { return Ok(page) };
+        // Small enough for JavaScript's numbers.
+        let mut id = if table.is_empty() { 0 } else { seed >> 12 | 1 };
+        if id != 0 {
+            // A reservation counts in steps, and a small cursor must count too.
+            let mut memory = budget.reservation(owner);
+            memory.try_resize(table.bytes() + (4 << 10))?;
+            let mut cursors = self.cursors.lock();
+            while cursors.contains_key(&(index, id)) {
+                id += 1;
+            }
+            cursors.insert(
+                (index, id),
+                Cursor { table, expires: Instant::now() + idle, _memory: memory },
+            );
+        }
+        Ok(Reply::Array(vec![page, Reply::count(id)]))
+    }
+
+    /// The next page of a cursor; `None` if there is no such cursor.
+    pub(crate) fn read_cursor(
+        &self,
+        name: (IndexId, u64),
+        count: Option<usize>,
+        protocol: Protocol,
+    ) -> Option<Reply> {
+        let mut cursor = self.cursors.lock().remove(&name)?;
+        let page = cursor.table.read(count, protocol);
+        let id = if cursor.table.is_empty() { 0 } else { name.1 };
+        if id != 0 {
+            cursor.expires = Instant::now() + cursor.table.max_idle().unwrap_or_default();
+            self.cursors.lock().insert(name, cursor);
+        }
+        Some(Reply::Array(vec![page, Reply::count(id)]))
+    }
+
+    /// Returns whether there was such a cursor.
+    pub(crate) fn close_cursor(&self, name: (IndexId, u64)) -> bool {
+        let removed = self.cursors.lock().remove(&name);
+        removed.is_some()
+    }
+
+    /// Drops the cursors that were idle for too long. Returns whether any are left.
+    pub(crate) fn expire_cursors(&self) -> bool {
+        let (mut cursors, now) = (self.cursors.lock(), Instant::now());
+        cursors.retain(|_, cursor| cursor.expires > now);
+        !cursors.is_empty()
+    }
+}
