@@ -4,21 +4,23 @@
 //! indexed nor queued. The queue is in memory. It goes to the WAL before any dirty rows go to
 //! RocksDB, so that holds after a crash too: replaying the Raft log queues the rest again.
 //!
-//! A range that is deleted or replaced is queued as **stale** slots. So is a key that does not fit.
+//! A range that is deleted or replaced is queued as **stale** slots. Keys that do not fit go to the
+//! [backlog](crate::backlog).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use neokv_encoding::family::Family;
-use neokv_encoding::key::{decode_metadata_prefix, prefix_end};
+use neokv_encoding::key::{UserKey, decode_metadata_prefix, prefix_end};
 use neokv_encoding::search::Queue;
 use neokv_encoding::slot::{SLOTS, SlotRange};
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::backlog::Backlog;
 use crate::range::KeyRange;
 use crate::watches::owner_of;
 
-/// The memory that queued keys may take, and what each takes besides its name.
+/// The memory that queued keys may take between writes, and what each takes besides its name.
 const MAX_BYTES: usize = 8 << 20;
 const KEY_OVERHEAD: usize = 64;
 
@@ -30,9 +32,11 @@ pub type Prefix = (u32, Vec<u8>);
 pub struct ChangedKeys {
     /// Spares the writes of a store without indexes the lock.
     is_active: AtomicBool,
+    is_full: AtomicBool,
     len: AtomicUsize,
     state: Mutex<State>,
-    /// Held while the queue's row is written.
+    pub(crate) backlog: Mutex<Backlog>,
+    /// Held while the queue's row or the backlog is written.
     pub(crate) saved: Mutex<Queue>,
 }
 
@@ -58,12 +62,22 @@ impl ChangedKeys {
     /// The number of queued keys and ranges.
     #[inline]
     pub fn len(&self) -> usize {
-        self.len.load(Ordering::Relaxed)
+        self.len.load(Ordering::Acquire)
     }
 
     /// Whether nothing is queued.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// The keys that have left the queue without being indexed. To miss none, ask the queue first.
+    pub fn backlog(&self) -> Backlog {
+        self.backlog.lock().clone()
+    }
+
+    #[inline]
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
     }
 
     /// Whether the writes of a key are queued.
@@ -109,19 +123,41 @@ impl ChangedKeys {
 
     /// Forgets the writes up to this one.
     pub(crate) fn forget_up_to(&self, write: u64) {
-        let has_later = |writes: &mut Writes| {
-            writes.first = writes.first.max(write + 1);
-            writes.last > write
-        };
+        self.state.lock().stale.retain(|_, writes| writes.keep_after(write));
+        self.forget_keys_up_to(write);
+    }
+
+    /// Likewise, but keeps the stale slots.
+    pub(crate) fn forget_keys_up_to(&self, write: u64) {
         let mut state = self.state.lock();
-        state.keys.retain(|_, writes| has_later(writes));
-        state.stale.retain(|_, writes| has_later(writes));
+        state.keys.retain(|_, writes| writes.keep_after(write));
         state.bytes = state.keys.keys().map(|key| key.len() + KEY_OVERHEAD).sum();
         self.count(state);
     }
 
+    /// Queues the slots of keys that any write up to this one may have changed.
+    pub(crate) fn mark_stale(&self, keys: &[UserKey], write: u64) {
+        let mut state = self.state.lock();
+        for key in keys {
+            let slot = (key.namespace, key.slot, key.slot + 1);
+            let last = state.stale.get(&slot).map_or(write, |writes| writes.last.max(write));
+            state.stale.insert(slot, Writes { first: 0, last });
+        }
+        self.count(state);
+    }
+
     fn count(&self, state: MutexGuard<'_, State>) {
-        self.len.store(state.keys.len() + state.stale.len(), Ordering::Relaxed);
+        // A reader that sees the shorter queue must see the longer backlog.
+        self.len.store(state.keys.len() + state.stale.len(), Ordering::Release);
+        self.is_full.store(state.bytes > MAX_BYTES, Ordering::Relaxed);
+    }
+}
+
+impl Writes {
+    /// Forgets the writes up to this one, and returns whether any is left.
+    fn keep_after(&mut self, write: u64) -> bool {
+        self.first = self.first.max(write + 1);
+        self.last > write
     }
 }
 
@@ -136,18 +172,16 @@ impl State {
     pub(crate) fn add_row(&mut self, family: Family, row: &[u8], write: u64) {
         let is_of_value = matches!(family, Family::Metadata | Family::Subkey);
         let Some((head, name)) = owner_of(family, row).filter(|_| is_of_value) else { return };
-        let Ok((slot, namespace)) = decode_metadata_prefix(head) else { return };
+        let Ok((_, namespace)) = decode_metadata_prefix(head) else { return };
         if !self.follows(namespace, name) {
             return;
         }
         let key = [head, name].concat();
         if let Some(writes) = self.keys.get_mut(&key) {
             writes.last = write;
-        } else if self.bytes + key.len() < MAX_BYTES {
+        } else {
             self.bytes += key.len() + KEY_OVERHEAD;
             self.keys.insert(key, Writes { first: write, last: write });
-        } else {
-            self.add_stale(namespace, SlotRange { start: slot, end: slot + 1 }, write);
         }
     }
 

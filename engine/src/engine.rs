@@ -298,6 +298,7 @@ impl Engine {
         for range in discarded {
             self.0.discarded.lock().push((rows.last_published(), range));
         }
+        self.spill_changes();
         Ok(())
     }
 
@@ -335,7 +336,9 @@ impl Engine {
         };
         rows.write_through(readers, changed, &mut batches, drain, write).inspect_err(|_| {
             batches.iter_mut().for_each(|pending| rows.abandon(pending));
-        })
+        })?;
+        self.spill_changes();
+        Ok(())
     }
 
     /// Makes everything written so far durable.

@@ -48,7 +48,7 @@
 //! | `deleted`, `misses` | deleted rows that scans pass, and blocks that they read |
 //! | `read_probe` | whether a thread is waiting for a file read |
 //! | `watches`, `foreign` | for reads across Regions: whether keys change, and others' rows |
-//! | `changed` | for search indexes: which keys have changed |
+//! | `changed`, `backlog` | for search indexes: which keys have changed |
 //! | `lock_index` | for transactions across Regions: which slots have locks |
 //! | [`readers`], [`rows`] | what is in memory, and who reads it |
 //! | `budget`, `source`, `stored`, `scan`, `cursor`, `read`, `fetch` | reading |
@@ -85,6 +85,8 @@
 //! filter orphans: versions and Region clocks. It has two threads of its own. One brings rows into
 //! RocksDB, and the other compacts while space is short. RocksDB's do the other background work.
 
+#[doc(hidden)]
+pub mod backlog;
 mod ballast;
 mod batch;
 mod budget;

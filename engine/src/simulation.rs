@@ -66,6 +66,7 @@ places! {
     LostStep: "a step of a transaction without an answer",
     EarlySweep: "a sweep of a running transaction",
     Indexing: "a stall of the search indexer",
+    Backlog: "changed keys that go to the backlog",
 }
 
 /// What the servers ask of a simulation.

@@ -34,6 +34,16 @@ pub const SEARCH_BUGS: &[Bug] = &[
         edits: &[["engine/src/engine/changed.rs", "queue != *saved", "false"]],
     },
     Bug {
+        name: "search: the backlog is not waited for",
+        seeds: (50, ""),
+        edits: &[[PART, "waiting > 0", "false"]],
+    },
+    Bug {
+        name: "search: a restart forgets the backlog",
+        seeds: (200, "StalledIndexers"),
+        edits: &[["engine/src/engine/changed.rs", "self.restore_backlog()", "Result::Ok(())"]],
+    },
+    Bug {
         name: "search: an install leaves no stale slots",
         seeds: (200, "SlowSnapshots"),
         edits: &[[CHANGED, "it.0 == Family::Metadata", "false"]],

@@ -2,7 +2,7 @@
 
 use crate::double;
 use crate::error::DecodeError;
-use crate::layout::{Field, Reader, Result, Trace, evidence, show};
+use crate::layout::{self, Field, Reader, Result, Trace, evidence, show};
 
 /// What the rows of all indexes start with.
 pub const ROWS: &[u8] = b"search/";
@@ -13,6 +13,9 @@ pub const PREFIXES: &[u8] = b"search-prefixes";
 /// The row that holds the [`Queue`](super::Queue).
 pub const QUEUE: &[u8] = b"search-queue";
 
+/// What the rows start with that hold keys which have left the queue, and are not indexed yet.
+pub const BACKLOG: &[u8] = b"search-backlog";
+
 /// In place of a field, says that a deadline is that of the whole key.
 pub const WHOLE_KEY: u16 = u16::MAX;
 
@@ -20,6 +23,7 @@ const NAME: &Field = &Field::new("name", "the row belongs to the search indexes 
 const NAMESPACE: &Field =
     &Field::new("namespace", "the namespace of the indexed keys").evidence(evidence::small);
 const INDEX: &Field = &Field::new("index", "a hash of the index's name and definition");
+const PART: &Field = &Field::new("part", "its position in the backlog of the namespace");
 const KIND: &Field =
     &Field::new("kind", "what the row holds").show(show_kind).evidence(evidence::tag);
 const FIELD: &Field = &Field::new("field", "its position in the schema; 65535 is the whole key");
@@ -123,14 +127,31 @@ impl IndexId {
     }
 }
 
+/// The key of a row of the backlog, from its namespace and number.
+pub fn backlog_key((namespace, number): (u32, u64)) -> Vec<u8> {
+    [BACKLOG, &namespace.to_be_bytes(), &number.to_be_bytes()].concat()
+}
+
+/// Decodes what [`backlog_key`] has written.
+pub fn decode_backlog_key(key: &[u8]) -> Result<(u32, u64)> {
+    layout::decode(key, "search backlog key", read_backlog_key)
+}
+
+fn read_backlog_key<T: Trace>(r: &mut Reader<'_, T>) -> Result<(u32, u64)> {
+    r.bytes(NAME, BACKLOG.len())?;
+    Ok((r.u32(NAMESPACE)?, r.u64(PART)?))
+}
+
 /// Whether a key of family `default` belongs to search.
 pub fn is_row(key: &[u8]) -> bool {
-    key.starts_with(ROWS) || key == PREFIXES || key == QUEUE
+    key.starts_with(ROWS) || key.starts_with(BACKLOG) || key == PREFIXES || key == QUEUE
 }
 
 /// Reads a key for which [`is_row`] holds.
 pub(crate) fn read_key<T: Trace>(r: &mut Reader<'_, T>) -> Result<()> {
-    if !r.peek().starts_with(ROWS) {
+    if r.peek().starts_with(BACKLOG) {
+        return read_backlog_key(r).map(drop);
+    } else if !r.peek().starts_with(ROWS) {
         r.rest(NAME);
         return Ok(());
     }

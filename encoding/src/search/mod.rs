@@ -21,13 +21,16 @@
 //! | links | field · ID | the neighbours in each layer of the graph |
 //! | start | field | the ID at which a search enters the graph |
 //!
-//! Two further rows belong to the store: [`PREFIXES`] and [`QUEUE`].
+//! Further rows belong to the store: [`PREFIXES`], [`QUEUE`] and the [`BACKLOG`].
 
 mod key;
 mod value;
 
 pub(crate) use self::key::read_key;
-pub use self::key::{IndexId, Kind, PREFIXES, QUEUE, ROWS, WHOLE_KEY, is_row};
+pub use self::key::{
+    BACKLOG, IndexId, Kind, PREFIXES, QUEUE, ROWS, WHOLE_KEY, backlog_key, decode_backlog_key,
+    is_row,
+};
 pub(crate) use self::value::read_value;
 pub use self::value::{
     Entries, Header, POSTINGS_PER_BLOCK, Posting, Queue, SIZES_PER_BLOCK, Size, SortValue, Summary,

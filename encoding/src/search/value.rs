@@ -1,6 +1,6 @@
 //! The values of index rows.
 
-use super::key::{ID, IndexId, Kind, QUEUE, SLOT};
+use super::key::{BACKLOG, ID, IndexId, Kind, QUEUE, SLOT};
 use crate::double;
 use crate::error::DecodeError;
 use crate::layout::{self, Field, Reader, Result, Trace};
@@ -307,7 +307,7 @@ fn read_links<T: Trace>(r: &mut Reader<'_, T>) -> Result<Vec<Vec<u32>>> {
 /// Reads the value of the row with this key.
 pub(crate) fn read_value<T: Trace>(r: &mut Reader<'_, T>, key: &[u8]) -> Result<()> {
     let kind = match IndexId::of_row(key) {
-        None if key == QUEUE => return Queue::read(r).map(drop),
+        None if key == QUEUE || key.starts_with(BACKLOG) => return Queue::read(r).map(drop),
         None => Kind::Definition,
         Some((_, rest)) => {
             let unknown = DecodeError::Invalid { what: "kind", why: "no index row has this key" };

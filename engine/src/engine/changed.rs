@@ -88,8 +88,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Reads both rows at the start, before any write.
+    /// Reads what an earlier run has stored, before any write.
     pub(super) fn restore_changes(&self) -> Result<()> {
+        self.restore_backlog()?;
         let corrupt = |error| EngineError::from_decode("search queue", error);
         let Some(row) = self.get_behind(Family::Default, PREFIXES)? else { return Ok(()) };
         let prefixes = decode_strings(&row).map_err(corrupt)?.into_iter();
@@ -103,7 +104,7 @@ impl Engine {
         Ok(())
     }
 
-    fn write_local(&self, key: &[u8], value: Option<Vec<u8>>) -> Result<()> {
+    pub(crate) fn write_local(&self, key: &[u8], value: Option<Vec<u8>>) -> Result<()> {
         let mut batch = self.log_batch();
         match value {
             Some(value) => batch.put(Family::Default, key, value),
@@ -178,20 +179,5 @@ mod tests {
 
         let engine = open(&dir);
         assert!(engine.changed_keys().is_empty() && engine.changed_keys().follows(2, b"any"));
-    }
-
-    #[test]
-    fn keys_that_do_not_fit_make_their_slots_stale() {
-        let dir = tempfile::tempdir().unwrap();
-        let engine = open(&dir);
-        engine.follow(vec![(0, Vec::new())]).unwrap();
-        let long =
-            |number: u8| UserKey::new(0, [b"{a}".to_vec(), vec![number; 1 << 20]].concat().into());
-        (0..12).for_each(|it| {
-            write(&engine, |batch| batch.delete(Family::Metadata, long(it).metadata()))
-        });
-        let Queue { stale, keys } = engine.changes_in(&engine.snapshot());
-        let start = long(0).slot;
-        assert_eq!((stale, keys.len()), (vec![(0, SlotRange { start, end: start + 1 })], 7));
     }
 }

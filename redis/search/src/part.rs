@@ -38,6 +38,8 @@ pub struct Part {
     pub(crate) last_error_key: Vec<u8>,
     #[prost(bool, tag = "10")]
     pub(crate) uses_graph: bool,
+    #[prost(uint64, tag = "11")]
+    pub(crate) backlog: u64,
 }
 
 impl Part {
@@ -54,6 +56,12 @@ impl Part {
         Part::decode(bytes).map_err(|_| corrupt("another store's result cannot be decoded"))
     }
 
+    /// Lets FT.INFO show that this many changed keys are not indexed yet.
+    #[must_use]
+    pub fn with_backlog(self, keys: u64) -> Part {
+        Part { backlog: keys, ..self }
+    }
+
     /// Adds up the statistics of several parts.
     pub fn sum(parts: &[Part]) -> Part {
         let mut sum = Part::default();
@@ -62,6 +70,7 @@ impl Part {
             sum.documents = sum.documents.saturating_add(part.documents);
             sum.words = sum.words.saturating_add(part.words);
             sum.stale_slots = sum.stale_slots.saturating_add(part.stale_slots);
+            sum.backlog = sum.backlog.saturating_add(part.backlog);
             sum.uses_graph |= part.uses_graph;
             sum.counts.resize(sum.counts.len().max(part.counts.len()), 0);
             sum.counts

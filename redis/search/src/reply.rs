@@ -124,7 +124,8 @@ impl Definition {
         // Each replica counts the failures of its own keys, so a sum would count some twice.
         let failing = parts.iter().max_by_key(|part| part.failures).unwrap_or(&sum);
         let or_none = |text: &[u8]| bulk(if text.is_empty() { b"N/A" } else { text });
-        let done = 1.0 - f64::from(sum.stale_slots) / f64::from(SLOTS);
+        let waiting = sum.backlog as f64 / sum.backlog.saturating_add(sum.total).max(1) as f64;
+        let done = (1.0 - f64::from(sum.stale_slots) / f64::from(SLOTS)) * (1.0 - waiting);
         let mut definition = vec![
             ("key_type", bulk(name_of(&KEY_TYPES, self.on))),
             ("prefixes", Reply::Array(self.listed_prefixes.iter().map(bulk).collect())),
@@ -138,7 +139,7 @@ impl Definition {
             ("index_definition", map(definition)),
             ("attributes", Reply::Array(fields.collect())),
             ("num_docs", Reply::count(sum.total)),
-            ("indexing", Reply::Integer((sum.stale_slots > 0).into())),
+            ("indexing", Reply::Integer((sum.stale_slots > 0 || sum.backlog > 0).into())),
             ("percent_indexed", Reply::Double(done)),
             ("hash_indexing_failures", Reply::count(failing.failures)),
         ];

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use neokv_encoding::key::prefix_end;
@@ -91,12 +92,13 @@ pub trait Documents {
     /// [`Error::Invalid`](crate::Error::Invalid) concerns only this document.
     fn read(&self, key: &[u8], kind: KeyType, paths: Option<&[&str]>) -> Result<Option<Document>>;
 
-    /// Visits the keys that have one of these prefixes, by hash slot and name, from a slot and a
-    /// name on. The prefixes are sorted, and none extends another.
+    /// Visits the keys that have one of these prefixes, by hash slot and name. In the first slot
+    /// it begins at the name `from`. The prefixes are sorted, and none extends another.
     fn keys(
         &self,
         prefixes: &[Bytes],
-        from: (u16, &[u8]),
+        slots: Range<u16>,
+        from: &[u8],
         visit: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Result<()>;
 }
@@ -114,13 +116,15 @@ impl Documents for BTreeMap<Vec<u8>, Document> {
     fn keys(
         &self,
         prefixes: &[Bytes],
-        from: (u16, &[u8]),
+        slots: Range<u16>,
+        from: &[u8],
         visit: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Result<()> {
         let covered = self.keys().filter(|key| prefixes.iter().any(|it| key.starts_with(it)));
         let mut keys = Vec::from_iter(covered.map(|key| (slot_of(key), &key[..])));
         keys.sort_unstable();
-        _ = keys.into_iter().filter(|key| *key >= from).all(|(_, key)| visit(key));
+        keys.retain(|key| *key >= (slots.start, from) && key.0 < slots.end);
+        _ = keys.into_iter().all(|(_, key)| visit(key));
         Ok(())
     }
 }

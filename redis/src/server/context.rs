@@ -189,7 +189,13 @@ impl Context {
     /// At most how long a queued key has waited for the indexer.
     pub(crate) fn index_lag(&self) -> Duration {
         let since = self.index_status().current_at.map_or(self.started, |it| it.into_std());
-        if self.engine.changed_keys().is_empty() { Duration::ZERO } else { since.elapsed() }
+        if self.unindexed_keys() == 0 { Duration::ZERO } else { since.elapsed() }
+    }
+
+    /// The changed keys in the queue and in the backlog.
+    pub(crate) fn unindexed_keys(&self) -> u64 {
+        let changed = self.engine.changed_keys();
+        (changed.len() + changed.backlog().parts().map(|(_, keys)| keys).sum::<usize>()) as u64
     }
 
     /// Bytes that one command or transaction may write.

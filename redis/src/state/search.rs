@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use neokv_encoding::catalog::Catalog;
 use neokv_engine::FrozenEngine;
+use neokv_engine::backlog::Backlog;
 use neokv_resp::{Protocol, Reply};
 use neokv_search::{Cache, Index, Table};
 use parking_lot::Mutex;
@@ -47,8 +48,8 @@ pub(crate) struct Indexer {
     pub(crate) open: Option<Open>,
     /// The result of the last pass, while searches use it.
     pub(crate) last: Weak<View>,
-    /// The index that had the last turn of the backfill.
-    pub(crate) backfilled: IndexId,
+    /// The index that had the last turn to catch up.
+    pub(crate) last_turn: IndexId,
 }
 
 /// The indexes of a store, and what they were opened for.
@@ -59,12 +60,13 @@ pub(crate) struct Open {
     pub(crate) order: u64,
 }
 
-/// Keys, and indexes that describe exactly them.
+/// Keys, and indexes that describe exactly them, apart from stale slots and the backlog.
 pub(crate) struct View {
     pub(crate) keys: FrozenEngine,
     /// A later state with the index rows, if a pass has written any.
     pub(crate) rows: Option<FrozenEngine>,
     pub(crate) indexes: IndexMap,
+    pub(crate) backlog: Backlog,
 }
 
 /// How the indexes of this store stood after the last pass.

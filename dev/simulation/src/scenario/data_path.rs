@@ -24,7 +24,7 @@ const FLAGS: [(&str, u8); 8] = [
 
 /// A delayed snapshot may cost a quorum for seconds, an empty cache hides stale rows, and overload
 /// leaves fewer writes to check. The others need transactions across Regions, or an index.
-const ONLY_IN_PLOTS: [Place; 7] = [
+const ONLY_IN_PLOTS: [Place; 8] = [
     Place::Received,
     Place::Eviction,
     Place::Overload,
@@ -32,6 +32,7 @@ const ONLY_IN_PLOTS: [Place; 7] = [
     Place::LostStep,
     Place::EarlySweep,
     Place::Indexing,
+    Place::Backlog,
 ];
 
 /// A module of [`crate::workloads`].

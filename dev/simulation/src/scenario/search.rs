@@ -11,6 +11,7 @@ impl Scenario {
     pub(super) fn add_search(&mut self) {
         self.data_path.workloads.push(Workload::Search);
         self.data_path.percent.insert(Place::Indexing, 10);
+        self.data_path.percent.insert(Place::Backlog, 2);
     }
 
     /// Runs only that workload. Half of the seeds keep their faults, and the others take turns.

@@ -13,8 +13,9 @@ use super::{Index, sizes};
 use crate::error::{Result, corrupt};
 use crate::source::{Batch, Documents};
 
-/// The keys that one scan collects.
+/// The keys that one scan collects, and the slots that it covers. Even an empty one costs a seek.
 const KEYS_PER_SCAN: usize = 256;
+const SLOTS_PER_SCAN: u16 = 256;
 
 impl Index {
     /// Notes that any key of these hash slots may have changed.
@@ -103,11 +104,11 @@ impl Index {
     ) -> Result<()> {
         // Documents that are added from here on are current.
         self.header.checked = u32::MAX;
-        let mut keys = Vec::new();
-        let from = (slots.start, &self.header.resume[..]);
-        documents.keys(self.definition.prefixes(), from, &mut |key| {
-            keys.extend(slots.contains(slot_of(key)).then(|| key.to_vec()));
-            slots.contains(slot_of(key)) && keys.len() < KEYS_PER_SCAN
+        let (mut keys, end) = (Vec::new(), slots.end.min(slots.start + SLOTS_PER_SCAN));
+        let (prefixes, from) = (self.definition.prefixes(), &self.header.resume);
+        documents.keys(prefixes, slots.start..end, from, &mut |key| {
+            keys.push(key.to_vec());
+            keys.len() < KEYS_PER_SCAN
         })?;
         for key in &keys {
             self.update(key, documents, batch)?;
@@ -118,7 +119,8 @@ impl Index {
             }
         }
         if keys.len() < KEYS_PER_SCAN {
-            self.header.stale.remove(0);
+            let rest = (end < slots.end).then_some(SlotRange { start: end, ..slots });
+            self.header.stale.splice(..1, rest);
             self.header.resume.clear();
         }
         Ok(())

@@ -63,10 +63,15 @@ impl Index {
             Ok(())
         };
         let mut checked = Ok(());
-        documents.keys(self.definition.prefixes(), (0, &[]), &mut |key| {
-            checked = check(key);
-            checked.is_ok()
-        })?;
+        documents.keys(
+            self.definition.prefixes(),
+            0..neokv_encoding::slot::SLOTS,
+            &[],
+            &mut |key| {
+                checked = check(key);
+                checked.is_ok()
+            },
+        )?;
         checked
     }
 

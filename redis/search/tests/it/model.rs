@@ -1,12 +1,14 @@
 //! Random writes and queries, against a model that looks at every document.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use bytes::Bytes;
 use fastrand::Rng;
 use neokv_encoding::explain;
 use neokv_encoding::family::Family;
-use neokv_search::{Cache, Document, Index};
+use neokv_search::{Cache, Document, Documents, Index, KeyType, Result};
 
 use crate::support::{ALL, Store, words};
 
@@ -133,6 +135,53 @@ fn a_backfill_goes_on_after_every_restart() {
     }
     assert!((20..100).contains(&restarts), "{restarts}");
     assert_eq!((store.problems(), store.index.documents()), (vec![], models.len() as u64));
+}
+
+/// Has no keys, and notes which slots are scanned.
+struct Scans(RefCell<Vec<Range<u16>>>);
+
+impl Documents for Scans {
+    fn read(&self, _: &[u8], _: KeyType, _: Option<&[&str]>) -> Result<Option<Document>> {
+        Ok(None)
+    }
+
+    fn keys(
+        &self,
+        _: &[Bytes],
+        slots: Range<u16>,
+        _: &[u8],
+        _: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> Result<()> {
+        self.0.borrow_mut().push(slots);
+        Ok(())
+    }
+}
+
+#[test]
+fn a_backfill_scans_only_stale_slots_and_a_few_at_a_time() {
+    let (mut store, scans) = (Store::new(SCHEMA), Scans(RefCell::default()));
+    store.change(|index, _, batch| {
+        [5..6, 9..10, 1000..1300].into_iter().for_each(|slots| index.mark_stale(slots, batch));
+        index.backfill(&scans, batch, &|| false)
+    });
+    assert_eq!(scans.0.take(), [5..6, 9..10, 1000..1256, 1256..1300]);
+}
+
+#[test]
+fn the_first_deadline_counts_before_and_after_a_restart() {
+    let mut store = Store::new(SCHEMA);
+    for (key, expire_ms) in [("late", 3000), ("early", 2000), ("lasting", 0)] {
+        store.put(key, Some(Document::new(expire_ms)));
+    }
+    for _ in 0..2 {
+        for (now_ms, left) in
+            [(1999, "early lasting late"), (2000, "lasting late"), (3000, "lasting")]
+        {
+            store.now_ms = now_ms;
+            assert_eq!(store.keys("*", ""), left);
+        }
+        store.index = Index::open((0, 1), &Cache::new(0), &store.rows).unwrap();
+    }
 }
 
 #[test]

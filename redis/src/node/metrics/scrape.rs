@@ -88,7 +88,7 @@ const SEARCH_METRICS: &[Metric<Context>] = &[
     Metric {
         name: "neokv_search_queued_keys",
         help: "Changed keys that wait for the indexer.",
-        read: Read::WholeGauge(|it| it.engine.changed_keys().len() as u64),
+        read: Read::WholeGauge(|it| it.unindexed_keys()),
     },
     Metric {
         name: "neokv_search_lag_seconds",

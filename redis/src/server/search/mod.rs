@@ -10,19 +10,21 @@
 //! | --- | --- |
 //! | [`source`] | shows the engine to [`neokv_search`] |
 //! | [`definitions`] | creates and drops this store's indexes as the catalog says |
-//! | [`indexer`] | passes over the queue, and the backfill |
+//! | [`indexer`] | decides when a pass runs, and what a search sees |
+//! | [`pass`] | works off the queue, the backlog and stale slots |
 //! | [`part`] | searches some Regions of this store |
 //! | [`coordinator`] | chooses the stores, and asks them |
 //! | [`commands`] | turns their parts into replies |
 //! | [`verify`] | checks the indexes of a directory |
 //!
 //! **Invariant:** in every state, also after a crash, a key with an index's prefix is indexed as it
-//! is stored, or is queued, or is in a stale slot.
+//! is stored, or is in the queue, in the backlog or in a stale slot.
 
 pub(crate) mod commands;
 mod coordinator;
 mod definitions;
 pub(crate) mod indexer;
 pub(crate) mod part;
+mod pass;
 mod source;
 pub(super) mod verify;

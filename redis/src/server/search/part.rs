@@ -152,11 +152,14 @@ async fn search(
     let slots =
         regions.iter().map(|(_, point)| point.descriptor.slots.start..point.descriptor.slots.end);
     let spans = Vec::from_iter(slots.zip(times.iter().copied()));
-    if request.kind() != Kind::Info
-        && spans.iter().any(|(slots, _)| index.stale_slots(slots.clone()) > 0)
-    {
+    let waiting = view.backlog.parts_under(request.namespace, index.definition().prefixes());
+    let waiting = waiting.map(|(_, keys)| keys as u64).sum();
+    let is_stale = spans.iter().any(|(slots, _)| index.stale_slots(slots.clone()) > 0);
+    if request.kind() != Kind::Info && (is_stale || waiting > 0) {
+        let what =
+            if is_stale { "the backfill of the index" } else { "the indexing of changed keys" };
         let why = if context.disk.refusing() { "waits for disk space" } else { "is in progress" };
-        return Err(Failure::NotNow(format!("the backfill of the index {why}; see FT.INFO")));
+        return Err(Failure::NotNow(format!("{what} {why}; see FT.INFO")));
     }
     let _turn = loads::read_turn(context, request.namespace).await?;
     // The work ends when this is dropped, because its client has left.
@@ -176,7 +179,7 @@ async fn search(
     let mut checked = regions.iter().zip(expired);
     Ok(checked
         .all(|((region, point), by_ms)| region.check_expiry(point, by_ms).is_ok())
-        .then_some(part))
+        .then(|| part.with_backlog(waiting)))
 }
 
 /// Returns the part, and for each Region the latest deadline that it has taken for passed.

@@ -1,10 +1,11 @@
 //! The engine as the rows and the documents of an index.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use neokv_commands::command::documents::Stored;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{decode_metadata_prefix, metadata_slot_prefix};
-use neokv_encoding::slot::SLOTS;
 use neokv_encoding::{DecodeError, metadata};
 use neokv_engine::{Direction, Durability, Engine, EngineError, KeyRange, Read};
 use neokv_search::{Batch, Document, Documents, Error, KeyType, Result, Rows, Visit};
@@ -96,13 +97,14 @@ impl Documents for Keys<'_> {
     fn keys(
         &self,
         prefixes: &[Bytes],
-        (slot, name): (u16, &[u8]),
+        slots: Range<u16>,
+        from: &[u8],
         visit: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Result<()> {
         let Stored { read, namespace, .. } = self.0;
         let row = |slot, name: &[u8]| [&metadata_slot_prefix(slot, namespace)[..], name].concat();
         let first = prefixes.first().map_or(&[][..], |prefix| prefix);
-        let range = KeyRange::new(row(slot, name.max(first)), SLOTS.to_be_bytes());
+        let range = KeyRange::new(row(slots.start, from.max(first)), slots.end.to_be_bytes());
         let mut rows = read.cursor(Family::Metadata, range, Direction::Forward).map_err(storage)?;
         while let Some((key, _)) = rows.next().map_err(storage)? {
             let (slot, owner) = decode_metadata_prefix(key)?;

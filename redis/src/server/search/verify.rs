@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use neokv_commands::command::documents::Stored;
-use neokv_encoding::key::UserKey;
-use neokv_encoding::search::{QUEUE, Queue};
+use neokv_encoding::key::{UserKey, prefix_end};
+use neokv_encoding::search::{BACKLOG, QUEUE, Queue};
 use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
 use neokv_engine::Engine;
 use neokv_search::{Cache, Index, Result, Rows};
@@ -37,8 +37,12 @@ pub fn verify_indexes(engine: &Engine, unapplied: &[SlotRange]) -> IndexReport {
 
 fn check(engine: &Engine, unapplied: &[SlotRange], report: &mut IndexReport) -> Result<()> {
     let (rows, cache) = (IndexRows(engine), Cache::new(0));
-    let Queue { stale, keys } =
+    let Queue { stale, mut keys } =
         rows.get(QUEUE)?.map_or(Ok(Queue::default()), |it| Queue::decode(&it))?;
+    rows.scan(BACKLOG, &prefix_end(BACKLOG), &mut |_, row| {
+        keys.extend(Queue::decode(row)?.keys);
+        Ok(true)
+    })?;
     let (queued, has_skipped) = (BTreeSet::from_iter(keys), Cell::new(false));
     for id @ (namespace, number) in Index::list(&rows)? {
         let index = Index::open(id, &cache, &rows)?;

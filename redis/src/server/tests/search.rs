@@ -214,3 +214,44 @@ async fn a_restart_needs_no_backfill_and_a_corrupt_index_gets_one() {
     drop(engine);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn more_changes_than_the_queue_holds_need_no_backfill() {
+    let (node, port, dir) = standalone(1, PATIENT).await;
+    let books = [("FT.CREATE b PREFIX 1 book: SCHEMA t TAG", "OK"), ("FT.SEARCH b *", "[0]")];
+    Client::connect(port).await.check(&[CREATE, (COUNT, "[0]"), books[0], books[1]]).await;
+    node.stop().await;
+
+    // As in a replay, neither the indexer's task nor flow control runs.
+    let node = Node::open(settings(&dir, PATIENT), Deployment::standalone(1)).await.unwrap();
+    node.context().services.state().indexes.queue_limit.store(usize::MAX, Ordering::Relaxed);
+    let (mut pipeline, _socket) = super::connect(node.context()).await;
+    let writes = Vec::from_iter((0..10_000).map(|it| format!("HSET d:{it:0800} t x")));
+    for writes in Vec::from_iter(writes.iter().map(String::as_str)).chunks(100) {
+        super::run(&mut pipeline, writes).await;
+    }
+    drop(pipeline);
+    node.stop().await;
+
+    // A disk that counts as full holds the backlog up.
+    let full = settings(&dir, &[PATIENT[0], "--disk-reserve=1024gb"]);
+    let mut node = Node::open(full, Deployment::standalone(1)).await.unwrap();
+    assert_eq!(verify_indexes(&node.context().engine, &[]).problems, [""; 0]);
+    assert_eq!(node.context().unindexed_keys(), 10_000);
+    let mut client = Client::connect(node.serve().await.unwrap()).await;
+    client.check(&[books[1]]).await;
+    assert_eq!(node.context().index_status().stale_slots, 0);
+    if node.context().disk.refusing() {
+        assert!(client.ask("FT.INFO i").await.contains("indexing 1 percent_indexed 0.0"));
+        let refusal = client.ask("FT.SEARCH i * LIMIT 0 0 TIMEOUT 50").await;
+        assert!(refusal.starts_with("TRYAGAIN"), "{refusal}");
+    }
+    drop(client);
+    node.stop().await;
+
+    let mut node = Node::open(settings(&dir, PATIENT), Deployment::standalone(1)).await.unwrap();
+    Client::connect(node.serve().await.unwrap()).await.check(&[(COUNT, "[10000]")]).await;
+    assert_eq!(node.context().unindexed_keys(), 0);
+    assert_eq!(verify_indexes(&node.context().engine, &[]).problems, [""; 0]);
+    node.stop().await;
+}

@@ -1,0 +1,171 @@
+//! The work of one pass of the [indexer](super::indexer): the queue, and then a turn to catch up.
+
+use std::cell::Cell;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use neokv_commands::command::documents::Stored;
+use neokv_encoding::key::UserKey;
+use neokv_encoding::search::Queue;
+use neokv_encoding::slot::SLOTS;
+use neokv_engine::Snapshot;
+use neokv_engine::backlog::{self, Backlog, PartId};
+use neokv_engine::simulation::{self, Place};
+use neokv_search::{Batch, Error, Index, Result};
+use tokio::time::Instant;
+
+use super::definitions::discard;
+use super::source::{self, Keys, MAX_DOCUMENT_BYTES, storage};
+use crate::server::Context;
+use crate::state::search::{IndexId, IndexMap};
+
+/// Where several namespaces have indexes, the time that one may take of a pass. Its other keys go
+/// to the backlog, so that only its own searches wait for them.
+const MAX_TENANT_TIME: Duration = Duration::from_secs(1);
+
+/// How long one turn to catch up is, and how many steps it takes at most.
+const TURN_TIME: Duration = Duration::from_millis(50);
+const TURN_STEPS: u32 = 8192;
+
+/// The size at which index rows are written. The Raft log shares the WAL, and waits meanwhile.
+const BATCH_BYTES: usize = 1 << 20;
+
+pub(super) struct Pass<'a> {
+    pub(super) context: &'a Context,
+    pub(super) keys: &'a Snapshot<'a>,
+    pub(super) batch: Batch<'a>,
+}
+
+/// Whether an index needs a backfill, or may have keys in the backlog.
+pub(super) fn is_behind(index: &Index, backlog: &Backlog) -> bool {
+    index.stale_slots(0..SLOTS) > 0 || parts_of(index, backlog).next().is_some()
+}
+
+fn parts_of(index: &Index, backlog: &Backlog) -> impl Iterator<Item = (PartId, usize)> {
+    backlog.parts_under(index.id().0, index.definition().prefixes())
+}
+
+fn of_namespace(namespace: u32) -> RangeInclusive<IndexId> {
+    (namespace, 0)..=(namespace, u64::MAX)
+}
+
+impl Pass<'_> {
+    /// Works off the queue, and returns how many keys it has indexed.
+    pub(super) fn update(&self, indexes: &mut IndexMap, changes: &Queue) -> Result<usize> {
+        for (namespace, slots) in &changes.stale {
+            for (_, index) in Arc::make_mut(indexes).range_mut(of_namespace(*namespace)) {
+                Arc::make_mut(index).mark_stale(slots.start..slots.end, &self.batch);
+            }
+        }
+        let keys = changes.keys.iter().map(|row| UserKey::decode_metadata(row));
+        let mut keys = keys.collect::<std::result::Result<Vec<_>, _>>()?;
+        keys.sort_unstable_by(|left, right| backlog::order(left).cmp(&backlog::order(right)));
+        let mut indexed = 0;
+        for own in keys.chunk_by(|left, right| left.namespace == right.namespace) {
+            indexed += self.update_tenant(indexes, own)?;
+        }
+        self.write().map(|()| indexed)
+    }
+
+    fn update_tenant(&self, indexes: &mut IndexMap, keys: &[UserKey]) -> Result<usize> {
+        let namespace = |id: &IndexId| id.0;
+        let is_shared =
+            indexes.keys().next().map(namespace) != indexes.keys().next_back().map(namespace);
+        let mut deadline = is_shared.then(|| Instant::now() + MAX_TENANT_TIME);
+        for (done, key) in keys.iter().enumerate() {
+            let is_late = deadline.take_if(|it| Instant::now() >= *it).is_some();
+            if (is_late || simulation::chooses(Place::Backlog))
+                && self.context.engine.add_to_backlog(keys.split_at(done).1)
+            {
+                return Ok(done);
+            }
+            self.update_key(indexes, key)?;
+        }
+        Ok(keys.len())
+    }
+
+    fn update_key(&self, indexes: &mut IndexMap, key: &UserKey) -> Result<()> {
+        let (UserKey { namespace, key, .. }, indexes) = (key, Arc::make_mut(indexes));
+        let own = indexes.range_mut(of_namespace(*namespace));
+        for (id, index) in own.filter(|(_, index)| index.definition().covers(key)) {
+            let index = Arc::make_mut(index);
+            self.check(*id, index.update(key, &self.documents(*namespace), &self.batch))?;
+            if self.batch.bytes() >= BATCH_BYTES {
+                self.write()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the searched index a turn, or else the next one after the `last` that is behind.
+    pub(super) fn catch_up(
+        &self,
+        indexes: &mut IndexMap,
+        backlog: &Backlog,
+        searched: Option<IndexId>,
+        last: &mut IndexId,
+    ) -> Result<()> {
+        let most = if simulation::chooses(Place::SmallBudget) { 2 } else { TURN_STEPS };
+        let (until, steps) = (Instant::now() + TURN_TIME, Cell::new(0));
+        let should_pause = || {
+            steps.update(|steps| steps + 1);
+            steps.get() >= most || self.batch.bytes() >= BATCH_BYTES || Instant::now() >= until
+        };
+        let wanted = indexes.values().filter(|it| searched.is_none_or(|id| it.id() == id));
+        let behind = Vec::from_iter(wanted.filter(|index| is_behind(index, backlog)));
+        let Some(next) = behind.iter().find(|index| index.id() > *last).or(behind.first()) else {
+            // What is left then belongs to dropped indexes.
+            let parts = Vec::from_iter(backlog.parts().filter(|_| searched.is_none()));
+            return self.work_off(indexes, &parts, &should_pause);
+        };
+        let (id, parts) = (next.id(), Vec::from_iter(parts_of(next, backlog)));
+        *last = id;
+        if !parts.is_empty() {
+            return self.work_off(indexes, &parts, &should_pause);
+        }
+        if let Some(index) = Arc::make_mut(indexes).get_mut(&id).map(Arc::make_mut) {
+            self.check(id, index.backfill(&self.documents(id.0), &self.batch, &should_pause))?;
+        }
+        self.write()
+    }
+
+    /// Indexes the keys in these parts of the backlog, until it `should_pause` after one.
+    fn work_off(
+        &self,
+        indexes: &mut IndexMap,
+        parts: &[(PartId, usize)],
+        should_pause: &dyn Fn() -> bool,
+    ) -> Result<()> {
+        let (engine, mut has_paused) = (&self.context.engine, false);
+        for part in parts {
+            let mut keys = engine.backlog_keys(*part).map_err(storage)?.into_iter();
+            while !has_paused && let Some(key) = keys.next() {
+                self.update_key(indexes, &key)?;
+                has_paused = should_pause();
+            }
+            self.write()?;
+            engine.shrink_backlog(part.0, keys.len()).map_err(storage)?;
+            if has_paused {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn write(&self) -> Result<()> {
+        source::write(&self.context.engine, &self.batch)
+    }
+
+    fn documents(&self, namespace: u32) -> Keys<'_> {
+        Keys(Stored { read: self.keys, namespace, max_bytes: MAX_DOCUMENT_BYTES })
+    }
+
+    /// A corrupt index would fail every pass, so it is built again.
+    fn check(&self, id: IndexId, outcome: Result<()>) -> Result<()> {
+        if let Err(error @ Error::Corrupt(_)) = &outcome {
+            discard(&self.context.engine, id, error)?;
+        }
+        outcome
+    }
+}
