@@ -62,6 +62,17 @@ pub(crate) fn parts(entry: &[u8]) -> Result<(Kind, u16, &[u8])> {
     }
 }
 
+/// The time, field and slot of a deadline's entry.
+pub(crate) fn deadline(entry: &[u8]) -> Result<(u64, u16, u16)> {
+    let [_, time @ .., field_high, field_low, slot_high, slot_low] = entry else {
+        return Err(corrupt("a deadline is too short"));
+    };
+    let time = time.try_into().map_err(|_| corrupt("a deadline has no time"))?;
+    let [field, slot] =
+        [[*field_high, *field_low], [*slot_high, *slot_low]].map(u16::from_be_bytes);
+    Ok((u64::from_be_bytes(time), field, slot))
+}
+
 /// The position of an ID in its block.
 pub(crate) fn offset(id: u32, per_block: u32) -> usize {
     (id % per_block) as usize

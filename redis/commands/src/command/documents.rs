@@ -13,7 +13,7 @@ use neokv_engine::{Cursor, Direction, KeyRange, Read, Slice};
 use super::json::indexed;
 pub use super::json::indexed::check_path;
 use crate::error::CommandError;
-use crate::keyspace::{View, ViewSource};
+use crate::keyspace::{OpenKey, View, ViewSource};
 
 /// Receives a path, a value, and the time at which that expires or 0.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], Bytes, u64);
@@ -39,12 +39,6 @@ impl Stored<'_> {
         visit: Visit<'_>,
     ) -> Result<Option<u64>, CommandError> {
         let (key, namespace) = (Bytes::copy_from_slice(key), self.namespace);
-        let record =
-            self.read.get(Family::Metadata, &UserKey::new(namespace, key.clone()).metadata())?;
-        let header = record.as_deref().map(decode_deadlines).transpose()?;
-        let Some((_, deadlines)) = header.filter(|header| header.0 == kind) else {
-            return Ok(None);
-        };
         let unlocked = Unlocked(self.read);
         // At time 0 nothing has expired.
         let view = View::new(ViewSource {
@@ -56,39 +50,40 @@ impl Stored<'_> {
             cursors: None,
             max_reply_bytes: self.max_bytes,
         });
-        if kind == KeyType::Json {
-            let paths = paths.unwrap_or(&["$"]);
-            indexed::each_match(&view, &key, paths, |path, value| {
-                visit(path.as_bytes(), value, 0)
-            })?;
-        } else {
-            each_field(&view, &key, paths, visit)?;
+        if kind != KeyType::Json {
+            let Some((hash, gone_ms)) = view.open_if_hash(&key)? else { return Ok(None) };
+            return each_field(&view, &hash, paths, visit).map(|()| Some(gone_ms));
         }
+        let record =
+            self.read.get(Family::Metadata, &UserKey::new(namespace, key.clone()).metadata())?;
+        let header = record.as_deref().map(decode_deadlines).transpose()?;
+        let Some((KeyType::Json, deadlines)) = header else { return Ok(None) };
+        let paths = paths.unwrap_or(&["$"]);
+        indexed::each_match(&view, &key, paths, |path, value| visit(path.as_bytes(), value, 0))?;
         Ok(Some(deadlines.gone_ms()))
     }
 }
 
 fn each_field(
     view: &View<'_>,
-    key: &Bytes,
+    hash: &OpenKey,
     names: Option<&[&str]>,
     visit: Visit<'_>,
 ) -> Result<(), CommandError> {
-    let Some(hash) = view.open(key, KeyType::Hash)? else { return Ok(()) };
     let mut limit = view.reply_limit();
     let mut found = |field: &[u8], value: Bytes| {
         limit.add(field.len() + value.len())?;
-        view.stored_expiry(&hash, field).map(|expire_ms| visit(field, value, expire_ms))
+        view.stored_expiry(hash, field).map(|expire_ms| visit(field, value, expire_ms))
     };
     let Some(names) = names else {
-        let mut fields = view.parts(&hash, Direction::Forward)?;
+        let mut fields = view.parts(hash, Direction::Forward)?;
         while let Some((field, value)) = fields.next_ref()? {
             found(field, Bytes::copy_from_slice(value))?;
         }
         return Ok(());
     };
     for name in names.iter().map(|name| name.as_bytes()) {
-        view.part(&hash, name)?.map_or(Ok(()), |value| found(name, value))?;
+        view.part(hash, name)?.map_or(Ok(()), |value| found(name, value))?;
     }
     Ok(())
 }

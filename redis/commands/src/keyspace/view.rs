@@ -299,6 +299,14 @@ impl<'a> View<'a> {
         opened.ok_or(CommandError::WrongType).map(Some)
     }
 
+    /// A hash, and the time at which it is gone or 0. `None` for a key of another type.
+    pub(crate) fn open_if_hash(&self, key: &Bytes) -> Result<Option<(OpenKey, u64)>, CommandError> {
+        let user = self.user_key(key);
+        let Some((row, KeyType::Hash, deadlines)) = self.live_row(&user)? else { return Ok(None) };
+        let hash = OpenKey::of_record(user, row.metadata()?, row.stored(deadlines, true));
+        Ok(hash.map(|hash| (hash, deadlines.gone_ms())))
+    }
+
     /// The key of any type, unless it is a short blob.
     pub(crate) fn open_any(&self, key: &Bytes) -> Result<Option<OpenKey>, CommandError> {
         let user = self.user_key(key);

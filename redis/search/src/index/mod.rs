@@ -19,7 +19,7 @@ use roaring::RoaringBitmap;
 use crate::definition::{Definition, Field, Type};
 use crate::error::{Error, Result, corrupt, invalid};
 use crate::extract::Extracted;
-use crate::keys::{Keys, offset, parts};
+use crate::keys::{Keys, deadline, offset, parts};
 use crate::source::{Batch, Documents, Rows};
 use crate::vector::Space;
 use crate::vector::nodes::{Cache, CacheHandle, Nodes};
@@ -39,6 +39,8 @@ pub struct Index {
     pub(crate) keys: Keys,
     pub(crate) header: Header,
     pub(crate) ids: Arc<Ids>,
+    /// No deadline is earlier. Until then a search need not look for what has expired.
+    pub(crate) first_deadline_ms: u64,
     cache: CacheHandle,
 }
 
@@ -67,7 +69,8 @@ impl Index {
 
     fn new(id: IndexId, definition: Definition, cache: &Arc<Cache>) -> Index {
         let (definition, keys, cache) = (definition.into(), Keys::new(id), CacheHandle::new(cache));
-        Index { id, definition, keys, header: Header::default(), ids: Arc::default(), cache }
+        let (header, ids) = Default::default();
+        Index { id, definition, keys, header, ids, first_deadline_ms: u64::MAX, cache }
     }
 
     /// The namespaces and numbers of all indexes that have rows.
@@ -103,6 +106,10 @@ impl Index {
         let mut free = RoaringBitmap::new();
         free.insert_range(0..live.max().unwrap_or(0));
         index.ids = Arc::new(Ids { free: free - &live, live });
+        rows.scan_prefix(&index.keys.of(Kind::Deadline, &[]), &mut |key, _| {
+            index.first_deadline_ms = deadline(index.keys.split(key)?.0)?.0;
+            Ok(false)
+        })?;
         Ok(index)
     }
 
@@ -232,7 +239,10 @@ impl Index {
                 let vector = new.and_then(|(new, _)| new.vectors.get(&field));
                 self.set_vector(id, field, vector, batch)
             }
-            _ => {
+            (kind, ..) => {
+                if kind == Kind::Deadline {
+                    self.first_deadline_ms = self.first_deadline_ms.min(deadline(entry)?.0);
+                }
                 batch.set(self.keys.of_entry(entry, &id.to_be_bytes()), new.map(|_| Vec::new()));
                 Ok(())
             }

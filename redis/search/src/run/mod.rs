@@ -22,7 +22,7 @@ use roaring::RoaringBitmap;
 
 use crate::error::{Error, Result, corrupt};
 use crate::index::{Index, sizes};
-use crate::keys::{blocks_of, each_numbered};
+use crate::keys::{blocks_of, deadline, each_numbered};
 use crate::part::Part;
 use crate::query::Target;
 use crate::search::{Purpose, Search};
@@ -182,22 +182,17 @@ impl<'a> Run<'a> {
     /// The documents whose deadlines have passed, by field. The cleaner keeps them few.
     fn find_expired(&self) -> Result<BTreeMap<u16, RoaringBitmap>> {
         let latest_ms = self.scope.spans.iter().map(|span| span.now_ms).max().unwrap_or(0);
+        let mut expired = BTreeMap::<u16, RoaringBitmap>::new();
+        if latest_ms < self.index.first_deadline_ms {
+            return Ok(expired);
+        }
         let [start, end] = [0, latest_ms.saturating_add(1)].map(u64::to_be_bytes);
         let [start, end] = [start, end].map(|time| self.index.keys.of(Kind::Deadline, &time));
-        let mut expired = BTreeMap::<u16, RoaringBitmap>::new();
         self.rows.scan(&start, &end, &mut |key, _| {
-            let ([_, time @ .., field_high, field_low, slot_high, slot_low], id) =
-                self.index.keys.split(key)?
-            else {
-                return Err(corrupt("a deadline is too short"));
-            };
-            let time = time.try_into().map_err(|_| corrupt("a deadline has no time"))?;
-            let slot = u16::from_be_bytes([*slot_high, *slot_low]);
-            if self.scope.has_expired(slot, u64::from_be_bytes(time)) {
-                expired
-                    .entry(u16::from_be_bytes([*field_high, *field_low]))
-                    .or_default()
-                    .insert(id);
+            let (entry, id) = self.index.keys.split(key)?;
+            let (expire_ms, field, slot) = deadline(entry)?;
+            if self.scope.has_expired(slot, expire_ms) {
+                expired.entry(field).or_default().insert(id);
             }
             self.spend(1).map(|()| true)
         })?;
