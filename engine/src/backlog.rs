@@ -8,18 +8,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
-use neokv_encoding::key::UserKey;
+use neokv_encoding::key::{UserKey, prefix_end};
 use neokv_encoding::search::{BACKLOG, Queue, backlog_key, decode_backlog_key};
 
 use crate::error::{EngineError, Result};
 use crate::simulation::{self, Place};
 use crate::{Direction, Durability, Engine, KeyRange, Read};
 
-/// The most keys of one row, and the size at which it takes no more.
+/// The most keys of one row, and the most bytes of their names, unless it has only one.
 const PART_KEYS: usize = 1024;
 const PART_BYTES: usize = 64 << 10;
 
-/// With more rows, a backfill is likely to be quicker.
+/// The most rows. Each takes about 100 bytes of memory.
 const MAX_PARTS: usize = 16_384;
 
 /// How much of its keys' common prefix a part keeps in memory.
@@ -70,6 +70,13 @@ impl Backlog {
         Arc::make_mut(&mut self.0).insert(id, Part { prefix, left: keys.len() });
     }
 
+    fn shrink(&mut self, id: PartId, left: usize) {
+        let parts = Arc::make_mut(&mut self.0);
+        if let Some(part) = parts.remove(&id).filter(|_| left > 0) {
+            parts.insert(id, Part { left, ..part });
+        }
+    }
+
     fn next_id(&self, namespace: u32) -> PartId {
         let last = self.0.range((namespace, 0)..=(namespace, u64::MAX)).next_back();
         (namespace, last.map_or(0, |(id, _)| id.1.saturating_add(1)))
@@ -88,7 +95,7 @@ impl Engine {
     fn write_backlog(&self, keys: &[UserKey]) -> bool {
         let (mut grown, mut batch, mut bytes) =
             (self.changed_keys().backlog(), self.log_batch(), 0);
-        for (namespace, part) in split(keys) {
+        for (namespace, part) in self.split(keys) {
             let id = grown.next_id(namespace);
             let keys = part.iter().map(UserKey::metadata).collect();
             let row = Queue { stale: Vec::new(), keys }.encode();
@@ -101,7 +108,7 @@ impl Engine {
             && self.check_space_for(bytes).is_ok()
             && self.write_log(batch, Durability::Buffered).is_ok();
         if is_added {
-            *self.changed_keys().backlog.lock() = grown;
+            self.changed_keys().change_backlog(|backlog| *backlog = grown);
         }
         is_added
     }
@@ -117,14 +124,11 @@ impl Engine {
     /// Notes how many keys are left of a row. The index rows of the others must have been written.
     #[doc(hidden)]
     pub fn shrink_backlog(&self, id: PartId, left: usize) -> Result<()> {
-        let backlog = &self.changed_keys().backlog;
         let _writing = simulation::lock(&self.changed_keys().saved);
         if left == 0 {
             self.write_local(&backlog_key(id), None)?;
-            Arc::make_mut(&mut backlog.lock().0).remove(&id);
-        } else if let Some(part) = Arc::make_mut(&mut backlog.lock().0).get_mut(&id) {
-            part.left = left;
         }
+        self.changed_keys().change_backlog(|backlog| backlog.shrink(id, left));
         Ok(())
     }
 
@@ -132,17 +136,19 @@ impl Engine {
     #[inline]
     pub(crate) fn spill_changes(&self) {
         let changed = self.changed_keys();
-        if changed.is_full() || (!changed.is_empty() && simulation::chooses(Place::Backlog)) {
-            self.spill();
+        let is_forced = !changed.is_empty() && simulation::chooses(Place::Backlog);
+        if changed.is_full() || is_forced {
+            let _writing = simulation::lock(&changed.saved);
+            // Whoever has held the lock may have emptied the queue.
+            if changed.is_full() || is_forced {
+                self.spill();
+            }
         }
     }
 
     #[cold]
     fn spill(&self) {
-        let changed = self.changed_keys();
-        // Whoever has held the lock may have emptied the queue.
-        let _writing = simulation::lock(&changed.saved);
-        let write = self.last_write();
+        let (changed, write) = (self.changed_keys(), self.last_write());
         let rows = changed.up_to(write).keys;
         let decoded = rows.iter().map(|row| UserKey::decode_metadata(row));
         let Ok(mut keys) = decoded.collect::<std::result::Result<Vec<_>, _>>() else {
@@ -156,39 +162,52 @@ impl Engine {
         changed.forget_keys_up_to(write);
     }
 
-    /// Reads the backlog at the start, before any write.
-    pub(crate) fn restore_backlog(&self) -> Result<()> {
-        let mut rows =
-            self.cursor(Family::Default, KeyRange::prefix(BACKLOG), Direction::Forward)?;
-        while let Some((key, value)) = rows.next()? {
-            let id = decode_backlog_key(key).map_err(corrupt)?;
-            self.changed_keys().backlog.lock().add(id, &decode(value)?);
+    /// Cuts sorted keys into rows. Each has one followed prefix, so that no other index waits for it.
+    fn split<'k>(&self, keys: &'k [UserKey]) -> Vec<(u32, &'k [UserKey])> {
+        let most = if simulation::is_active() { 3 } else { PART_KEYS };
+        let group =
+            |key: &UserKey| (key.namespace, self.changed_keys().prefix_of(key.namespace, &key.key));
+        let (mut parts, mut rest) = (Vec::new(), keys);
+        while let Some((first, others)) = rest.split_first() {
+            let (own, mut bytes) = (group(first), first.key.len());
+            let fitting = others.iter().take(most - 1).take_while(|key| {
+                bytes += key.key.len();
+                bytes <= PART_BYTES && group(key) == own
+            });
+            let (part, later) = rest.split_at(1 + fitting.count());
+            parts.push((first.namespace, part));
+            rest = later;
         }
-        Ok(())
+        parts
+    }
+
+    /// Reads the backlog at the start, before any write. A backfill replaces a corrupt one.
+    pub(crate) fn restore_backlog(&self) -> Result<()> {
+        let error = match self.read_backlog() {
+            Err(error @ EngineError::Corruption { .. }) => error,
+            read => return read.map(|read| self.changed_keys().change_backlog(|it| *it = read)),
+        };
+        tracing::error!(%error, "failed to read the backlog; the search indexes need a backfill");
+        self.changed_keys().mark_all_stale();
+        self.save_changes()?;
+        let mut batch = self.log_batch();
+        batch.delete_range(Family::Default, BACKLOG, prefix_end(BACKLOG));
+        self.write_log(batch, Durability::Buffered)
+    }
+
+    fn read_backlog(&self) -> Result<Backlog> {
+        let (mut backlog, range) = (Backlog::default(), KeyRange::prefix(BACKLOG));
+        let mut rows = self.cursor(Family::Default, range, Direction::Forward)?;
+        while let Some((key, value)) = rows.next()? {
+            backlog.add(decode_backlog_key(key).map_err(corrupt)?, &decode(value)?);
+        }
+        Ok(backlog)
     }
 }
 
 /// What the keys of the backlog are sorted by. Keys with similar names have neighbouring index rows.
 pub fn order(key: &UserKey) -> (u32, &[u8]) {
     (key.namespace, &key.key)
-}
-
-/// Cuts sorted keys into rows, each of one namespace.
-fn split(keys: &[UserKey]) -> Vec<(u32, &[UserKey])> {
-    let most = if simulation::is_active() { 3 } else { PART_KEYS };
-    let (mut parts, mut rest) = (Vec::new(), keys);
-    while let Some(first) = rest.first() {
-        let mut bytes = 0;
-        let own = rest.iter().take(most).take_while(|key| {
-            let has_room = bytes < PART_BYTES;
-            bytes += key.key.len();
-            has_room && key.namespace == first.namespace
-        });
-        let (part, later) = rest.split_at(own.count());
-        parts.push((first.namespace, part));
-        rest = later;
-    }
-    parts
 }
 
 fn decode(row: &[u8]) -> Result<Vec<UserKey>> {
@@ -202,6 +221,8 @@ fn corrupt(error: neokv_encoding::DecodeError) -> EngineError {
 
 #[cfg(test)]
 mod tests {
+    use neokv_encoding::slot::SlotRange;
+
     use super::*;
     use crate::Options;
 
@@ -252,6 +273,22 @@ mod tests {
     }
 
     #[test]
+    fn a_row_has_one_prefix_and_a_corrupt_one_makes_all_slots_stale() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+        engine.follow(["a", "b", "c"].map(|it| (1, it.into())).into()).unwrap();
+        assert!(engine.add_to_backlog(&[key(1, "a".into()), key(1, "c".into())]));
+        assert_eq!(waiting(&engine, 1, "b"), []);
+        engine.write_local(&backlog_key((1, 1)), Some("?".into())).unwrap();
+        drop(engine);
+        for _ in 0..2 {
+            let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+            assert_eq!(engine.changes_in(&engine.snapshot()).stale, [(1, SlotRange::ALL)]);
+            assert!(engine.read_backlog().unwrap().is_empty());
+        }
+    }
+
+    #[test]
     fn keys_that_fit_nowhere_make_their_slots_stale() {
         let dir = tempfile::tempdir().unwrap();
         let engine = Engine::open(dir.path(), &Options::default()).unwrap();
@@ -261,7 +298,7 @@ mod tests {
         let (long, mut batch) = (key(0, "a".repeat(9 << 20)), engine.batch());
         batch.delete(Family::Metadata, long.metadata());
         engine.write_behind(vec![batch]).unwrap();
-        let slot = neokv_encoding::slot::SlotRange { start: long.slot, end: long.slot + 1 };
+        let slot = SlotRange { start: long.slot, end: long.slot + 1 };
         let queue = engine.changes_in(&engine.snapshot());
         assert_eq!((queue.stale, queue.keys.len()), (vec![(0, slot)], 0));
     }

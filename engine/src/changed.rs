@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, decode_metadata_prefix, prefix_end};
 use neokv_encoding::search::Queue;
@@ -33,9 +34,10 @@ pub struct ChangedKeys {
     /// Spares the writes of a store without indexes the lock.
     is_active: AtomicBool,
     is_full: AtomicBool,
+    has_backlog: AtomicBool,
     len: AtomicUsize,
     state: Mutex<State>,
-    pub(crate) backlog: Mutex<Backlog>,
+    backlog: Mutex<Backlog>,
     /// Held while the queue's row or the backlog is written.
     pub(crate) saved: Mutex<Queue>,
 }
@@ -75,6 +77,27 @@ impl ChangedKeys {
         self.backlog.lock().clone()
     }
 
+    /// Whether there are any. It takes no lock.
+    #[inline]
+    pub fn has_backlog(&self) -> bool {
+        self.has_backlog.load(Ordering::Relaxed)
+    }
+
+    /// Whether the backlog may have a key with the same followed prefix as this one.
+    pub fn has_backlog_beside(&self, namespace: u32, key: &[u8]) -> bool {
+        let state = self.state.lock();
+        let followed = state.prefix_of(namespace, key).and_then(|at| state.prefixes.get(at));
+        let prefixes = Vec::from_iter(followed.map(|it| Bytes::copy_from_slice(&it.1)));
+        drop(state);
+        !prefixes.is_empty() && self.backlog().parts_under(namespace, &prefixes).next().is_some()
+    }
+
+    pub(crate) fn change_backlog(&self, change: impl FnOnce(&mut Backlog)) {
+        let mut backlog = self.backlog.lock();
+        change(&mut backlog);
+        self.has_backlog.store(!backlog.is_empty(), Ordering::Relaxed);
+    }
+
     #[inline]
     pub(crate) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
@@ -82,7 +105,12 @@ impl ChangedKeys {
 
     /// Whether the writes of a key are queued.
     pub fn follows(&self, namespace: u32, key: &[u8]) -> bool {
-        self.state.lock().follows(namespace, key)
+        self.prefix_of(namespace, key).is_some()
+    }
+
+    /// The position of the followed prefix that a key has.
+    pub(crate) fn prefix_of(&self, namespace: u32, key: &[u8]) -> Option<usize> {
+        self.state.lock().prefix_of(namespace, key)
     }
 
     /// Lets a write add its rows, if any keys are followed. The caller holds the order of writes.
@@ -146,6 +174,13 @@ impl ChangedKeys {
         self.count(state);
     }
 
+    /// Queues all slots of all followed namespaces, before any write.
+    pub(crate) fn mark_all_stale(&self) {
+        let mut state = self.state.lock();
+        state.add_ranges(&[(Family::Metadata, KeyRange::new([], []))], 0);
+        self.count(state);
+    }
+
     fn count(&self, state: MutexGuard<'_, State>) {
         // A reader that sees the shorter queue must see the longer backlog.
         self.len.store(state.keys.len() + state.stale.len(), Ordering::Release);
@@ -162,10 +197,10 @@ impl Writes {
 }
 
 impl State {
-    fn follows(&self, namespace: u32, key: &[u8]) -> bool {
+    fn prefix_of(&self, namespace: u32, key: &[u8]) -> Option<usize> {
         let after = self.prefixes.partition_point(|it| (it.0, &it.1[..]) <= (namespace, key));
-        let nearest = after.checked_sub(1).and_then(|at| self.prefixes.get(at));
-        nearest.is_some_and(|it| it.0 == namespace && key.starts_with(&it.1))
+        let at = after.checked_sub(1)?;
+        self.prefixes.get(at).filter(|it| it.0 == namespace && key.starts_with(&it.1)).map(|_| at)
     }
 
     /// Queues the key that a row belongs to.
@@ -173,7 +208,7 @@ impl State {
         let is_of_value = matches!(family, Family::Metadata | Family::Subkey);
         let Some((head, name)) = owner_of(family, row).filter(|_| is_of_value) else { return };
         let Ok((_, namespace)) = decode_metadata_prefix(head) else { return };
-        if !self.follows(namespace, name) {
+        if self.prefix_of(namespace, name).is_none() {
             return;
         }
         let key = [head, name].concat();

@@ -41,7 +41,7 @@ pub const SEARCH_BUGS: &[Bug] = &[
     Bug {
         name: "search: a restart forgets the backlog",
         seeds: (200, "StalledIndexers"),
-        edits: &[["engine/src/engine/changed.rs", "self.restore_backlog()", "Result::Ok(())"]],
+        edits: &[["engine/src/engine/changed.rs", "self.restore_backlog()", "Ok(())"]],
     },
     Bug {
         name: "search: an install leaves no stale slots",

@@ -64,7 +64,7 @@ impl Engine {
 
     /// Whether the compaction of index rows is behind.
     #[doc(hidden)]
-    pub fn has_index_backlog(&self) -> bool {
+    pub fn has_index_debt(&self) -> bool {
         !simulation::is_active() && self.level0_files(Family::Default) >= MAX_INDEX_FILES
     }
 
@@ -90,10 +90,10 @@ impl Engine {
 
     /// Reads what an earlier run has stored, before any write.
     pub(super) fn restore_changes(&self) -> Result<()> {
-        self.restore_backlog()?;
         let corrupt = |error| EngineError::from_decode("search queue", error);
-        let Some(row) = self.get_behind(Family::Default, PREFIXES)? else { return Ok(()) };
-        let prefixes = decode_strings(&row).map_err(corrupt)?.into_iter();
+        let row = self.get_behind(Family::Default, PREFIXES)?;
+        let prefixes =
+            decode_strings(row.as_deref().unwrap_or_default()).map_err(corrupt)?.into_iter();
         let split = prefixes.filter_map(<[u8]>::split_first_chunk);
         self.0
             .rows
@@ -101,7 +101,7 @@ impl Engine {
         if let Some(row) = self.get_behind(Family::Default, QUEUE)? {
             self.changed_keys().restore(Queue::decode(&row).map_err(corrupt)?);
         }
-        Ok(())
+        self.restore_backlog()
     }
 
     pub(crate) fn write_local(&self, key: &[u8], value: Option<Vec<u8>>) -> Result<()> {

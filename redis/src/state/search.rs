@@ -113,6 +113,11 @@ impl Indexes {
         queued > self.queue_limit.load(Ordering::Relaxed)
     }
 
+    /// Whether waiting for a pass may help, which it does not while passes fail.
+    pub(crate) fn is_working(&self) -> bool {
+        self.queue_limit.load(Ordering::Relaxed) != usize::MAX
+    }
+
     /// Answers with the first page of a table, and keeps the rest under an ID made from `seed`.
     pub(crate) fn open_cursor(
         &self,

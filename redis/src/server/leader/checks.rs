@@ -95,7 +95,8 @@ impl Checks {
             }
         }
         if let Some(context) = proposals.first().map(|it| it.leader.context)
-            && context.engine.changed_keys().len() > MIN_QUEUE_LIMIT
+            && let changed = context.engine.changed_keys()
+            && (changed.len() > MIN_QUEUE_LIMIT || changed.has_backlog())
         {
             Box::pin(wait_for_indexer(context, proposals)).await?;
         }
@@ -162,17 +163,24 @@ async fn wait_for_indexer(
     proposals: &[Proposal<'_>],
 ) -> Result<(), CommandError> {
     let (queue, indexes) = (context.engine.changed_keys(), &context.services.state().indexes);
-    let is_indexed = |proposal: &Proposal<'_>| {
-        let calls = proposal.commands.iter().flat_map(LogCommand::calls);
-        let mut written = calls.flat_map(|(command, args)| keys(command.keys, args));
-        !(proposal.leader.to.is_elsewhere() || proposal.is_for_snapshot)
-            && written.any(|key| queue.follows(proposal.terms.origin.namespace, key))
-    };
-    if !indexes.is_behind(queue.len()) || !proposals.iter().any(is_indexed) {
+    // Before the look at the backlog, so that the pass that ends it is not missed.
+    let passed = indexes.passed.notified();
+    let deadline = Instant::now() + context.settings.config.write_timeout / 2;
+    let is_held = indexes.is_behind(queue.len())
+        && writes_any(proposals, |namespace, key| queue.follows(namespace, key));
+    if !is_held {
+        // A backlog may take minutes, so its writers only let each pass have its turn.
+        if queue.has_backlog()
+            && indexes.is_working()
+            && writes_any(proposals, |namespace, key| queue.has_backlog_beside(namespace, key))
+        {
+            indexes.throttled.fetch_add(1, Ordering::Relaxed);
+            indexes.wake.notify_one();
+            _ = timeout_at(deadline, passed).await;
+        }
         return Ok(());
     }
     indexes.throttled.fetch_add(1, Ordering::Relaxed);
-    let deadline = Instant::now() + context.settings.config.write_timeout / 2;
     loop {
         let passed = indexes.passed.notified();
         if !indexes.is_behind(queue.len()) {
@@ -181,4 +189,15 @@ async fn wait_for_indexer(
         indexes.wake.notify_one();
         timeout_at(deadline, passed).await.map_err(|_| CommandError::custom(INDEXER_BEHIND))?;
     }
+}
+
+/// Whether a proposal that this store runs writes a key that passes the test.
+fn writes_any(proposals: &[Proposal<'_>], test: impl Fn(u32, &[u8]) -> bool) -> bool {
+    let mut own =
+        proposals.iter().filter(|it| !(it.leader.to.is_elsewhere() || it.is_for_snapshot));
+    own.any(|proposal| {
+        let calls = proposal.commands.iter().flat_map(LogCommand::calls);
+        let mut written = calls.flat_map(|(command, args)| keys(command.keys, args));
+        written.any(|key| test(proposal.terms.origin.namespace, key))
+    })
 }

@@ -47,7 +47,7 @@ pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) 
         has_failed = passed.is_err();
         let (status, has_cursors) = (*shared.status.lock(), shared.expire_cursors());
         let has_work =
-            status.stale_slots > 0 || !context.engine.changed_keys().backlog().is_empty();
+            is_known && (status.stale_slots > 0 || context.engine.changed_keys().has_backlog());
         let pause = match () {
             () if has_failed => RETRY_INTERVAL,
             () if has_work && may_catch_up(&context) => Duration::from_millis(1),
@@ -126,7 +126,8 @@ fn pass(context: &Context, indexer: &mut Indexer, searched: Option<IndexId>) -> 
     let indexed = work.update(&mut open.indexes, &changes)?;
     engine.forget_changes(keys.snapshot()).map_err(storage)?;
     shared.queue_limit.store(queue_limit(context, indexed, began.elapsed()), Ordering::Relaxed);
-    if may_catch_up(context) {
+    let is_pruned = !earlier.is_empty() && work.prune(&mut open.indexes, &earlier)?;
+    if !is_pruned && may_catch_up(context) {
         work.catch_up(&mut open.indexes, &earlier, searched, &mut indexer.last_turn)?;
     }
     let (backlog, before) = (engine.changed_keys().backlog(), shared.status.lock().current_at);
@@ -140,7 +141,7 @@ fn pass(context: &Context, indexer: &mut Indexer, searched: Option<IndexId>) -> 
 
 /// Catching up must not fill the disk, nor outrun compaction.
 fn may_catch_up(context: &Context) -> bool {
-    !context.disk.refusing() && !context.engine.has_index_backlog()
+    !context.disk.refusing() && !context.engine.has_index_debt()
 }
 
 /// How many keys make [`MAX_QUEUED_TIME`], by a pass that has indexed this many in this time.

@@ -1,6 +1,7 @@
 //! The work of one pass of the [indexer](super::indexer): the queue, and then a turn to catch up.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,9 +10,9 @@ use neokv_commands::command::documents::Stored;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::search::Queue;
 use neokv_encoding::slot::SLOTS;
-use neokv_engine::Snapshot;
 use neokv_engine::backlog::{self, Backlog, PartId};
 use neokv_engine::simulation::{self, Place};
+use neokv_engine::{EngineError, Snapshot};
 use neokv_search::{Batch, Error, Index, Result};
 use tokio::time::Instant;
 
@@ -27,6 +28,11 @@ const MAX_TENANT_TIME: Duration = Duration::from_secs(1);
 /// How long one turn to catch up is, and how many steps it takes at most.
 const TURN_TIME: Duration = Duration::from_millis(50);
 const TURN_STEPS: u32 = 8192;
+
+/// The backlog may name a key many times. An index gives it up for a backfill once it has this many
+/// names, and a few more for each document.
+const MAX_BACKLOG: u64 = 1 << 20;
+const MAX_BACKLOG_PER_DOCUMENT: u64 = 4;
 
 /// The size at which index rows are written. The Raft log shares the WAL, and waits meanwhile.
 const BATCH_BYTES: usize = 1 << 20;
@@ -72,17 +78,29 @@ impl Pass<'_> {
         let namespace = |id: &IndexId| id.0;
         let is_shared =
             indexes.keys().next().map(namespace) != indexes.keys().next_back().map(namespace);
-        let mut deadline = is_shared.then(|| Instant::now() + MAX_TENANT_TIME);
+        let deadline = is_shared.then(|| Instant::now() + MAX_TENANT_TIME);
         for (done, key) in keys.iter().enumerate() {
-            let is_late = deadline.take_if(|it| Instant::now() >= *it).is_some();
-            if (is_late || simulation::chooses(Place::Backlog))
-                && self.context.engine.add_to_backlog(keys.split_at(done).1)
-            {
+            let is_late = deadline.is_some_and(|it| Instant::now() >= it);
+            if is_late || simulation::chooses(Place::Backlog) {
+                self.put_off(indexes, keys.split_at(done).1);
                 return Ok(done);
             }
             self.update_key(indexes, key)?;
         }
         Ok(keys.len())
+    }
+
+    /// Adds keys to the backlog, or else marks their slots stale.
+    fn put_off(&self, indexes: &mut IndexMap, keys: &[UserKey]) {
+        if self.context.engine.add_to_backlog(keys) {
+            return;
+        }
+        for UserKey { slot, namespace, key } in keys {
+            let own = Arc::make_mut(indexes).range_mut(of_namespace(*namespace));
+            for (_, index) in own.filter(|(_, index)| index.definition().covers(key)) {
+                Arc::make_mut(index).mark_stale(*slot..slot + 1, &self.batch);
+            }
+        }
     }
 
     fn update_key(&self, indexes: &mut IndexMap, key: &UserKey) -> Result<()> {
@@ -96,6 +114,38 @@ impl Pass<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Deletes the parts of the backlog that no index needs, because it is dropped, wholly stale, or
+    /// better off with a backfill. Returns whether there were any.
+    pub(super) fn prune(&self, indexes: &mut IndexMap, backlog: &Backlog) -> Result<bool> {
+        let mut needless = BTreeSet::from_iter(backlog.parts().map(|(id, _)| id));
+        for index in indexes.values().filter(|it| it.stale_slots(0..SLOTS) < SLOTS.into()) {
+            let waiting = parts_of(index, backlog).map(|(_, keys)| keys as u64).sum::<u64>();
+            if waiting <= MAX_BACKLOG + MAX_BACKLOG_PER_DOCUMENT * index.documents() {
+                parts_of(index, backlog).for_each(|(id, _)| _ = needless.remove(&id));
+            }
+        }
+        if needless.is_empty() {
+            return Ok(false);
+        }
+        self.give_up(indexes, backlog, &needless).map(|()| true)
+    }
+
+    /// Replaces parts of the backlog by a backfill of their indexes, from its beginning.
+    fn give_up(
+        &self,
+        indexes: &mut IndexMap,
+        backlog: &Backlog,
+        parts: &BTreeSet<PartId>,
+    ) -> Result<()> {
+        for index in Arc::make_mut(indexes).values_mut() {
+            if parts_of(index, backlog).any(|(id, _)| parts.contains(&id)) {
+                Arc::make_mut(index).mark_stale(0..SLOTS, &self.batch);
+            }
+        }
+        self.write()?;
+        parts.iter().try_for_each(|id| self.context.engine.shrink_backlog(*id, 0)).map_err(storage)
     }
 
     /// Gives the searched index a turn, or else the next one after the `last` that is behind.
@@ -115,14 +165,12 @@ impl Pass<'_> {
         let wanted = indexes.values().filter(|it| searched.is_none_or(|id| it.id() == id));
         let behind = Vec::from_iter(wanted.filter(|index| is_behind(index, backlog)));
         let Some(next) = behind.iter().find(|index| index.id() > *last).or(behind.first()) else {
-            // What is left then belongs to dropped indexes.
-            let parts = Vec::from_iter(backlog.parts().filter(|_| searched.is_none()));
-            return self.work_off(indexes, &parts, &should_pause);
+            return Ok(());
         };
         let (id, parts) = (next.id(), Vec::from_iter(parts_of(next, backlog)));
         *last = id;
         if !parts.is_empty() {
-            return self.work_off(indexes, &parts, &should_pause);
+            return self.work_off(indexes, backlog, &parts, &should_pause);
         }
         if let Some(index) = Arc::make_mut(indexes).get_mut(&id).map(Arc::make_mut) {
             self.check(id, index.backfill(&self.documents(id.0), &self.batch, &should_pause))?;
@@ -134,12 +182,19 @@ impl Pass<'_> {
     fn work_off(
         &self,
         indexes: &mut IndexMap,
+        backlog: &Backlog,
         parts: &[(PartId, usize)],
         should_pause: &dyn Fn() -> bool,
     ) -> Result<()> {
         let (engine, mut has_paused) = (&self.context.engine, false);
         for part in parts {
-            let mut keys = engine.backlog_keys(*part).map_err(storage)?.into_iter();
+            let mut keys = match engine.backlog_keys(*part) {
+                Err(error @ EngineError::Corruption { .. }) => {
+                    tracing::error!(%error, "failed to read the backlog; starting a backfill");
+                    return self.give_up(indexes, backlog, &[part.0].into());
+                }
+                keys => keys.map_err(storage)?.into_iter(),
+            };
             while !has_paused && let Some(key) = keys.next() {
                 self.update_key(indexes, &key)?;
                 has_paused = should_pause();

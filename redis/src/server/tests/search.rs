@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use neokv_encoding::family::Family;
+use neokv_encoding::key::UserKey;
+use neokv_encoding::search::backlog_key;
 use neokv_engine::Durability;
 use neokv_search::Index;
 
@@ -253,5 +255,40 @@ async fn more_changes_than_the_queue_holds_need_no_backfill() {
     Client::connect(node.serve().await.unwrap()).await.check(&[(COUNT, "[10000]")]).await;
     assert_eq!(node.context().unindexed_keys(), 0);
     assert_eq!(verify_indexes(&node.context().engine, &[]).problems, [""; 0]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_slows_only_its_own_writers_and_may_become_a_backfill() {
+    let (node, port, _dir) = standalone(1, PATIENT).await;
+    let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
+    client.check(&[CREATE, (COUNT, "[0]")]).await;
+    let (engine, indexes) = (&node.context().engine, &node.context().services.state().indexes);
+    let keys = [UserKey::new(0, "d:1".into())];
+
+    let stalled = indexes.indexer.lock().await;
+    assert!(engine.add_to_backlog(&keys));
+    other.check(&[("HSET e:1 t x", "1"), ("SET other 1", "OK")]).await;
+    assert_eq!(indexes.throttled.load(Ordering::Relaxed), 0);
+    client.send("HSET d:2 t x").await;
+    while indexes.throttled.load(Ordering::Relaxed) == 0 {
+        other.check(&[("EXISTS d:2", "0")]).await;
+    }
+    // It is corrupt, too.
+    let mut batch = engine.log_batch();
+    batch.put(Family::Default, backlog_key((0, 0)), "?");
+    engine.write_log(batch, Durability::Buffered).unwrap();
+    drop(stalled);
+    assert_eq!(client.receive().await, "1");
+    client.check(&[(COUNT, "[2]")]).await;
+
+    // Too long a backlog is given up in one pass, and so is that of no index.
+    let stalled = indexes.indexer.lock().await;
+    assert!(engine.add_to_backlog(&vec![keys[0].clone(); 1_100_000]));
+    assert!(engine.add_to_backlog(&[UserKey::new(7, "dropped".into())]));
+    drop(stalled);
+    client.ask("FT.INFO i").await;
+    assert!(!engine.changed_keys().has_backlog());
+    client.check(&[(COUNT, "[2]")]).await;
     node.stop().await;
 }
