@@ -29,6 +29,7 @@ struct Attempts<'a> {
     context: &'a Arc<Context>,
     request: SearchPart,
     needs_statistics: bool,
+    halfway: Instant,
     end: Instant,
     /// The stores that had no part. They are asked again only if no other has a Region.
     failed: BTreeSet<u64>,
@@ -42,14 +43,17 @@ pub(super) async fn collect(
     end: Instant,
 ) -> Result<Vec<Part>, CommandError> {
     let request = SearchPart { max_bytes: context.max_reply_bytes().min(MOST_BYTES), ..request };
-    let attempts = Attempts { context, request, needs_statistics, end, failed: BTreeSet::new() };
+    let (halfway, failed) =
+        (end - end.saturating_duration_since(Instant::now()) / 2, BTreeSet::new());
+    let attempts = Attempts { context, request, needs_statistics, halfway, end, failed };
     let deadline = Deadline::until(Arc::clone(context), end);
     deadline.repeat(attempts, |attempts| attempts.attempt().boxed()).await
 }
 
 impl Attempts<'_> {
     async fn attempt(&mut self) -> Result<Vec<Part>, Retry<CommandError>> {
-        self.try_once().await.map_err(|failure| match failure {
+        let is_late = Instant::now() > self.halfway;
+        self.try_once().await.map_err(|failure| match failure.unless_late(is_late) {
             Failure::Error(text) => Retry::Never(CommandError::custom(text)),
             Failure::NotNow(why) => Retry::Soon(CommandError::custom(format!(
                 "TRYAGAIN failed to search all keys: {why}"

@@ -43,6 +43,18 @@ pub(crate) enum Failure {
     Error(String),
 }
 
+impl Failure {
+    /// A timeout is not the fault of a query that began with less than half of its time.
+    pub(super) fn unless_late(self, is_late: bool) -> Failure {
+        match self {
+            Failure::Error(text) if is_late && text == neokv_search::Error::Timeout.to_string() => {
+                Failure::NotNow("it has waited for most of its time".into())
+            }
+            other => other,
+        }
+    }
+}
+
 impl From<ReadError> for Failure {
     fn from(error: ReadError) -> Failure {
         Failure::NotNow(error.to_string())
@@ -169,7 +181,9 @@ async fn search(
     let work = move || {
         let _meter = meter;
         let is_interrupted = || is_wanted.strong_count() == 0 || Instant::now() >= deadline;
-        run(&request, (&view, &index), spans, &is_interrupted)
+        let is_late = Instant::now() + Duration::from_millis(request.time_ms.into()) / 2 > deadline;
+        let ran = run(&request, (&view, &index), spans, &is_interrupted);
+        ran.map_err(|error| Failure::from(error).unless_late(is_late))
     };
     let ran = neokv_raftstore::spawn_blocking(|| simulation::with_stalls(work)).await;
     // First, because rows that were replaced meanwhile may have looked corrupt.
