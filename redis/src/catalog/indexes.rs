@@ -1,14 +1,21 @@
 //! The definitions of search indexes in the catalog.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use neokv_encoding::catalog::{Catalog, INDEXES};
 use neokv_search::{Definition, Search};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use crate::error::CommandError;
 
 /// The most indexes of a deployment. Every store follows all of them.
 const MAX_INDEXES: usize = 4096;
+
+/// How many decoded definitions are kept.
+const MAX_RECENT: usize = 16;
 
 /// Clients compare these two texts whole.
 const EXISTS: &str = "Index already exists";
@@ -24,7 +31,7 @@ pub(crate) struct Listed {
 
 /// What a command leaves to its connection, because it must ask the stores.
 pub(crate) struct Job {
-    pub(crate) index: Listed,
+    pub(crate) index: Arc<Listed>,
     pub(crate) task: Task,
 }
 
@@ -37,17 +44,30 @@ pub(crate) enum Task {
     DropWithKeys,
 }
 
-impl Listed {
+/// The indexes that were decoded last, which spares small searches a noticeable part of their work.
+#[derive(Default)]
+pub(crate) struct Recent(Mutex<VecDeque<Arc<Listed>>>);
+
+impl Recent {
     /// The index of a namespace that a client names.
     pub(crate) fn find(
+        &self,
         catalog: &Catalog,
         namespace: u32,
         name: &[u8],
-    ) -> Result<Listed, CommandError> {
+    ) -> Result<Arc<Listed>, CommandError> {
         let name = str::from_utf8(name).map_err(|_| unknown())?;
         let bytes = catalog.get(namespace, INDEXES, name).ok_or_else(unknown)?;
+        let is_same = |it: &&Arc<Listed>| it.name == name && *it.definition.encoded() == **bytes;
+        if let Some(found) = self.0.lock().iter().find(is_same) {
+            return Ok(Arc::clone(found));
+        }
         let definition = Definition::decode(bytes).map_err(refusal)?;
-        Ok(Listed { name: name.into(), number: number(name, bytes), definition })
+        let index = Arc::new(Listed { name: name.into(), number: number(name, bytes), definition });
+        let mut recent = self.0.lock();
+        recent.truncate(MAX_RECENT - 1);
+        recent.push_front(Arc::clone(&index));
+        Ok(index)
     }
 }
 

@@ -1,6 +1,8 @@
 //! The `FT.*` commands. Their handlers check the arguments and the user, and leave the search
 //! itself to the connection.
 
+use std::sync::Arc;
+
 use neokv_commands::command::documents::check_path;
 use neokv_encoding::catalog::INDEXES;
 use neokv_encoding::level::SEARCH;
@@ -177,19 +179,20 @@ fn no_cursor() -> CommandError {
     CommandError::custom("Cursor not found: it has ended or expired, or is on another server")
 }
 
-fn leave(cx: &mut SessionCx<'_>, index: Listed, task: Task) -> CommandResult {
+fn leave(cx: &mut SessionCx<'_>, index: Arc<Listed>, task: Task) -> CommandResult {
     cx.session.search = Some(Box::new(Job { index, task }));
     Ok(Reply::Nil)
 }
 
 /// The index that the word at this position names, if the user may read it.
-fn find(cx: &SessionCx<'_>, args: &Args, at: usize) -> Result<Listed, CommandError> {
+fn find(cx: &SessionCx<'_>, args: &Args, at: usize) -> Result<Arc<Listed>, CommandError> {
     if cx.session.database() != 0 {
         return Err(CommandError::custom("ERR search indexes are in database 0"));
     }
     check_available(cx)?;
     let catalog = cx.host.schema().catalog().current();
-    let index = Listed::find(&catalog, cx.session.namespace(), args::get(args, at)?)?;
+    let recent = &cx.host.services().state().indexes.recent;
+    let index = recent.find(&catalog, cx.session.namespace(), args::get(args, at)?)?;
     authorize(cx, args, &index.definition, false).map(|()| index)
 }
 

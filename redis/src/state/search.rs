@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::catalog::indexes::Recent;
 use crate::error::CommandError;
 use crate::process::budget::{Budget, Reservation, Shares};
 
@@ -29,6 +30,7 @@ pub(crate) struct Indexes {
     /// Held during a pass.
     pub(crate) indexer: Arc<tokio::sync::Mutex<Indexer>>,
     pub(crate) cache: Arc<Cache>,
+    pub(crate) recent: Recent,
     /// Starts the next pass at once.
     pub(crate) wake: Notify,
     /// Signals the end of a pass.
@@ -99,6 +101,7 @@ impl Indexes {
         Indexes {
             indexer: Arc::default(),
             cache: Cache::new(shares.graphs),
+            recent: Recent::default(),
             wake: Notify::new(),
             passed: Notify::new(),
             queue_limit: AtomicUsize::new(4 * MIN_QUEUE_LIMIT),

@@ -73,7 +73,7 @@ impl Request {
             }
             Task::Info => {
                 let parts = self.ask(&index, (Kind::Info, Vec::new()), &Search::info()).await?;
-                Ok(index.definition.info(index.name.into(), &parts, self.protocol))
+                Ok(index.definition.info(index.name.clone().into(), &parts, self.protocol))
             }
             Task::DropWithKeys => {
                 self.delete_keys(&index).await?;

@@ -93,6 +93,12 @@ async fn an_index_ends_with_a_drop_or_a_flush_of_its_database() {
         &[CREATE, (CREATE.0, "Index already exists"), ("FT._LIST", "[i]"), (COUNT, "[2100]")][..],
         &[("MULTI", "OK"), (COUNT, refused), ("DISCARD", "OK")],
         &[("FT.DROPINDEX i", "OK"), unknown, ("DBSIZE", "2100")],
+        // The same name with another definition.
+        &[
+            ("FT.CREATE i PREFIX 1 d:209 SCHEMA t TAG", "OK"),
+            (COUNT, "[11]"),
+            ("FT.DROPINDEX i", "OK"),
+        ],
         &[CREATE, ("SET d:string x", "OK"), ("FT.DROPINDEX i DD", "OK"), unknown, ("DBSIZE", "1")],
         &[CREATE, ("SELECT 1", "OK"), (CREATE.0, "Cannot create index on db != 0")],
         &[("FLUSHDB", "OK"), ("SELECT 0", "OK"), (COUNT, "[0]"), ("FLUSHDB", "OK"), unknown],
