@@ -78,10 +78,11 @@ impl Pass<'_> {
         let namespace = |id: &IndexId| id.0;
         let is_shared =
             indexes.keys().next().map(namespace) != indexes.keys().next_back().map(namespace);
-        let deadline = is_shared.then(|| Instant::now() + MAX_TENANT_TIME);
+        // A search may wait for two passes, and must then have time left to ask another replica.
+        let most = self.context.settings.config.write_timeout / 3;
+        let deadline = Instant::now() + if is_shared { most.min(MAX_TENANT_TIME) } else { most };
         for (done, key) in keys.iter().enumerate() {
-            let is_late = deadline.is_some_and(|it| Instant::now() >= it);
-            if is_late || simulation::chooses(Place::Backlog) {
+            if Instant::now() >= deadline || simulation::chooses(Place::Backlog) {
                 self.put_off(indexes, keys.split_at(done).1);
                 return Ok(done);
             }
