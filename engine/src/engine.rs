@@ -21,6 +21,7 @@
 //! What [`Engine::write_behind`] is given is in memory until it is drained. Whoever calls it can
 //! make the write again: the Raft log has it.
 
+mod backlog;
 mod changed;
 mod compactor;
 mod current_log;

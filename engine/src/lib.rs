@@ -48,7 +48,7 @@
 //! | `deleted`, `misses` | deleted rows that scans pass, and blocks that they read |
 //! | `read_probe` | whether a thread is waiting for a file read |
 //! | `watches`, `foreign` | for reads across Regions: whether keys change, and others' rows |
-//! | `changed`, `backlog` | for search indexes: which keys have changed |
+//! | `backlog`, `changed` | for search indexes: which keys have changed |
 //! | `lock_index` | for transactions across Regions: which slots have locks |
 //! | [`readers`], [`rows`] | what is in memory, and who reads it |
 //! | `budget`, `source`, `stored`, `scan`, `cursor`, `read`, `fetch` | reading |

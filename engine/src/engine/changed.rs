@@ -104,7 +104,7 @@ impl Engine {
         self.restore_backlog()
     }
 
-    pub(crate) fn write_local(&self, key: &[u8], value: Option<Vec<u8>>) -> Result<()> {
+    pub(super) fn write_local(&self, key: &[u8], value: Option<Vec<u8>>) -> Result<()> {
         let mut batch = self.log_batch();
         match value {
             Some(value) => batch.put(Family::Default, key, value),

@@ -117,8 +117,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Deletes the parts of the backlog that no index needs, because it is dropped, wholly stale, or
-    /// better off with a backfill. Returns whether there were any.
+    /// Deletes the parts of the backlog that no index needs, because it is dropped, wholly stale,
+    /// or better off with a backfill. Returns whether there were any.
     pub(super) fn prune(&self, indexes: &mut IndexMap, backlog: &Backlog) -> Result<bool> {
         let mut needless = BTreeSet::from_iter(backlog.parts().map(|(id, _)| id));
         for index in indexes.values().filter(|it| it.stale_slots(0..SLOTS) < SLOTS.into()) {
