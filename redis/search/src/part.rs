@@ -124,9 +124,16 @@ pub(crate) struct Cell {
     pub(crate) text: Option<Bytes>,
     #[prost(double, optional, tag = "3")]
     pub(crate) number: Option<f64>,
-    /// The result of TOLIST, which never travels.
-    #[prost(bytes = "bytes", repeated, tag = "4")]
-    pub(crate) list: Vec<Bytes>,
+    /// What steps read in its place: the values at a JSON path, or the result of TOLIST.
+    #[prost(message, optional, tag = "5")]
+    pub(crate) list: Option<List>,
+}
+
+/// Values that are neither null nor lists.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct List {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) items: Vec<Cell>,
 }
 
 impl Cell {
@@ -143,7 +150,16 @@ impl Cell {
     }
 
     pub(crate) fn is_null(&self) -> bool {
-        self.text.is_none() && self.number.is_none() && self.list.is_empty()
+        self.values().is_empty()
+    }
+
+    /// The items of its list, or else itself unless it is null.
+    pub(crate) fn values(&self) -> &[Cell] {
+        match &self.list {
+            Some(list) => &list.items,
+            None if self.text.is_none() && self.number.is_none() => &[],
+            None => std::slice::from_ref(self),
+        }
     }
 
     /// Its text, or its number as text.
@@ -154,23 +170,25 @@ impl Cell {
     pub(crate) fn to_reply(&self) -> Reply {
         match self.to_text() {
             Some(text) => Reply::Bulk(text),
-            None if self.list.is_empty() => Reply::Nil,
-            None => Reply::Array(self.list.iter().cloned().map(Reply::Bulk).collect()),
+            None if self.is_null() => Reply::Nil,
+            None => Reply::Array(self.values().iter().map(Cell::to_reply).collect()),
         }
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        let texts = self.text.iter().chain(&self.list).map(|text| size_of::<Bytes>() + text.len());
-        OVERHEAD + self.name.len() + texts.sum::<usize>()
+        let text = self.text.as_ref().map_or(0, |text| size_of::<Bytes>() + text.len());
+        let items = self.list.iter().flat_map(|list| &list.items);
+        OVERHEAD + self.name.len() + text + items.map(Cell::bytes).sum::<usize>()
     }
 
-    /// Numbers come before texts. What has no value is last, in either direction.
+    /// By their first values. Numbers come before texts. What has none is last, in either
+    /// direction.
     pub(crate) fn order(
         left: Option<&Cell>,
         right: Option<&Cell>,
         is_descending: bool,
     ) -> Ordering {
-        match [left, right].map(|cell| cell.filter(|cell| !cell.is_null())) {
+        match [left, right].map(|cell| cell?.values().first()) {
             [Some(left), Some(right)] => {
                 let order = match (left.number, right.number) {
                     (Some(left), Some(right)) => (left + 0.0).total_cmp(&(right + 0.0)),

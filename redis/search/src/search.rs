@@ -1,13 +1,14 @@
 //! The arguments of FT.SEARCH and FT.AGGREGATE.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use frostem::Stemmer;
 
 use crate::aggregate::Pipeline;
-use crate::definition::{Definition, Flag, language};
+use crate::definition::{Definition, Flag, Type, language};
 use crate::error::{Result, invalid, shown, unsupported};
 use crate::limits::MAX_RESULTS;
 use crate::part::{Cell, Hit};
@@ -71,6 +72,8 @@ pub struct Search {
     /// Whether it returns whole documents, besides its columns.
     pub(crate) shows_all: bool,
     pub(crate) columns: Vec<Column>,
+    /// The names of those that the steps of FT.AGGREGATE read.
+    pub(crate) inputs: BTreeSet<Bytes>,
     /// A field or a distance, and whether the order is descending.
     pub(crate) sort: Option<(String, bool)>,
     pub(crate) offset: usize,
@@ -90,6 +93,7 @@ impl Search {
             shows_scores: false,
             shows_all: false,
             columns: Vec::new(),
+            inputs: BTreeSet::new(),
             sort: None,
             offset: 0,
             count: 0,
@@ -234,14 +238,17 @@ impl Search {
     /// Checks the names that the options use, and adds the columns that they imply.
     fn complete(mut self, definition: &Definition, has_content: bool) -> Result<Search> {
         let mut implied = Vec::from_iter(self.query.distances().iter().map(|it| it.0.to_owned()));
-        if let Some((name, _)) = &self.sort
-            && definition.field(name).is_none()
-            && !implied.contains(name)
-        {
-            return invalid(format!("Property {} not loaded nor in schema", shown(name)));
+        if let Some((name, _)) = self.sort.as_ref().filter(|it| !implied.contains(&it.0)) {
+            let Some(field) = definition.field(name) else {
+                return invalid(format!("Property {} not loaded nor in schema", shown(name)));
+            };
+            if let Type::Vector(_) = field.kind {
+                return invalid(format!("SORTBY: {} is a vector; name a distance", shown(name)));
+            }
         }
         if let Purpose::Aggregate(pipeline) = &self.purpose {
             for name in pipeline.inputs()? {
+                self.inputs.insert(Bytes::copy_from_slice(name.as_bytes()));
                 let is_known = self.shows_all
                     || self.columns.iter().any(|column| column.name == name)
                     || implied.iter().any(|it| it == name)
@@ -303,13 +310,15 @@ impl Options {
             "SLOP" => self.slop = usize::try_from(words.number::<i64>(option)?).ok(),
             "INORDER" => self.in_order = true,
             "INFIELDS" => {
-                let names = words.counted(option)?.0;
-                let is_listed = |number: &u16| {
-                    definition
-                        .numbered(*number)
-                        .is_ok_and(|it| names.iter().any(|name| *name == it.name))
-                };
-                self.text_fields.retain(is_listed);
+                let (mut names, mut listed) = (words.counted(option)?, Vec::new());
+                while !names.is_empty() {
+                    let name = names.text(option)?.trim_start_matches('@');
+                    let Some(field) = definition.field(name) else {
+                        return invalid(format!("INFIELDS: unknown field {}", shown(name)));
+                    };
+                    listed.push(field.number);
+                }
+                self.text_fields.retain(|number| listed.is_empty() || listed.contains(number));
             }
             _ => return Ok(false),
         }

@@ -1,6 +1,7 @@
 //! Cutting text into words, and matching terms against patterns.
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 
 /// The words that are neither indexed nor searched, unless a definition lists others.
 pub(crate) const STOP_WORDS: [&str; 33] = [
@@ -9,25 +10,68 @@ pub(crate) const STOP_WORDS: [&str; 33] = [
     "they", "this", "to", "was", "will", "with",
 ];
 
-/// Whether a byte belongs to a word without an escape.
+/// Whether a byte belongs to a word without an escape, unless it starts a [`wide_separator`].
 pub(crate) fn is_in_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
 
-/// The words of a text, in lower case. A backslash makes the next character part of a word.
-pub(crate) fn words(text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    let mut bytes = text.iter().copied();
-    std::iter::from_fn(move || {
-        let mut word = Vec::new();
-        while let Some(byte) = bytes.next() {
-            match byte {
-                b'\\' => word.extend(bytes.next()),
-                _ if is_in_word(byte) => word.push(byte),
-                _ if word.is_empty() => {}
-                _ => break,
+/// Blanks and punctuation beyond ASCII. Joiners and the middle dot occur inside words.
+const WIDE_SEPARATORS: [RangeInclusive<char>; 16] = [
+    '\u{a0}'..='¡',
+    '«'..='«',
+    '»'..='»',
+    '¿'..='¿',
+    // Arabic and Devanagari.
+    '\u{60c}'..='\u{60c}',
+    '\u{61b}'..='\u{61b}',
+    '\u{61f}'..='\u{61f}',
+    '\u{964}'..='\u{965}',
+    // Spaces, dashes, quotes and dots.
+    '\u{2000}'..='\u{200b}',
+    '\u{200e}'..='\u{205f}',
+    // East Asian.
+    '\u{3000}'..='\u{3002}',
+    '\u{3008}'..='\u{3011}',
+    '\u{ff01}'..='\u{ff0f}',
+    '\u{ff1a}'..='\u{ff1b}',
+    '\u{ff1f}'..='\u{ff1f}',
+    // A byte order mark.
+    '\u{feff}'..='\u{feff}',
+];
+
+/// The length of the separator beyond ASCII that a text starts with.
+pub(crate) fn wide_separator(text: &[u8]) -> Option<usize> {
+    text.first().filter(|byte| !byte.is_ascii())?;
+    let first = text.get(..3).unwrap_or(text).utf8_chunks().next()?.valid().chars().next()?;
+    WIDE_SEPARATORS.iter().any(|it| it.contains(&first)).then(|| first.len_utf8())
+}
+
+/// Takes the word that a text starts with. A backslash makes the next character part of it.
+pub(crate) fn take_word(text: &mut &[u8]) -> Vec<u8> {
+    let mut word = Vec::new();
+    loop {
+        let (byte, rest) = match *text {
+            [b'\\', escaped, rest @ ..] => (escaped, rest),
+            [byte, rest @ ..] if is_in_word(*byte) && wide_separator(text).is_none() => {
+                (byte, rest)
             }
+            _ => return word,
+        };
+        word.push(*byte);
+        *text = rest;
+    }
+}
+
+/// The words of a text, in lower case.
+pub(crate) fn words(mut text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    std::iter::from_fn(move || {
+        loop {
+            let word = take_word(&mut text);
+            if !word.is_empty() {
+                return Some(lower(word));
+            }
+            text = text.get(wide_separator(text).unwrap_or(1)..)?;
         }
-        (!word.is_empty()).then(|| lower(word))
     })
 }
 

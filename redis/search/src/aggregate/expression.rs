@@ -79,7 +79,16 @@ impl Expression {
     pub(crate) fn evaluate(&self, row: &[Cell]) -> Result<Cell> {
         match self {
             Expression::Constant(cell) => Ok(cell.clone()),
-            Expression::Property(name) => Ok(cell_of(row, name).cloned().unwrap_or_default()),
+            Expression::Property(name) => match cell_of(row, name).map_or(&[][..], Cell::values) {
+                [] => Ok(Cell::default()),
+                [only] => Ok(only.clone()),
+                _ => {
+                    invalid(format!("{} has several values; an expression needs one", shown(name)))
+                }
+            },
+            Expression::Call("exists", _, args) if let [Expression::Property(name)] = &args[..] => {
+                Ok(boolean(cell_of(row, name).is_some_and(|cell| !cell.is_null())))
+            }
             Expression::Not(operand) => Ok(boolean(!is_true(&operand.evaluate(row)?))),
             Expression::Chain(first, rest) => {
                 let step = |left, (operator, right): &(&str, Expression)| {

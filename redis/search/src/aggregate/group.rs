@@ -1,11 +1,13 @@
 //! GROUPBY and its reducers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 
 use super::expression::number;
 use super::{MAX_KEY_WORDS, Row, cell_of, property};
 use crate::error::{Result, invalid, unsupported};
-use crate::part::Cell;
+use crate::part::{Cell, List};
 use crate::words::{Words, upper};
 
 /// Reduces the values that a property has in the rows of a group.
@@ -18,7 +20,7 @@ const REDUCERS: [(&str, Function); 8] = [
     ("AVG", |cells| mean(cells).map(Cell::of_number).unwrap_or_default()),
     ("STDDEV", deviation),
     ("COUNT_DISTINCT", |cells| Cell::of_number(distinct(cells).len() as f64)),
-    ("TOLIST", |cells| Cell { list: distinct(cells).into_iter().collect(), ..Cell::default() }),
+    ("TOLIST", |cells| Cell { list: Some(List { items: distinct(cells) }), ..Cell::default() }),
     ("FIRST_VALUE", |cells| cells.first().map(|first| (*first).clone()).unwrap_or_default()),
 ];
 
@@ -32,6 +34,12 @@ pub(super) struct Reducer {
     /// `None` for COUNT.
     pub(super) input: Option<(String, Function)>,
     pub(super) name: String,
+}
+
+struct Group<'a> {
+    /// `None` where its rows have no value.
+    key: Vec<Option<&'a Cell>>,
+    rows: Vec<&'a Row>,
 }
 
 impl Grouping {
@@ -60,43 +68,50 @@ impl Grouping {
         Ok(Grouping { keys, reducers })
     }
 
-    /// One row for each group, in the order of their first rows. `check` sees each new cell.
+    /// One row for each group, in the order of their first rows. A row with several values is in
+    /// the group of each. `check` sees each new cell.
     pub(super) fn apply(
         &self,
         rows: &[Row],
         check: &mut dyn FnMut(&Cell) -> Result<()>,
     ) -> Result<Vec<Row>> {
-        let (mut places, mut groups) = (BTreeMap::new(), Vec::<Vec<&Row>>::new());
+        let (mut places, mut groups) = (BTreeMap::new(), Vec::<Group<'_>>::new());
         for row in rows {
-            // By number where there is one, so that 1 and 1.0 are one group.
-            let value = |cell: &Cell| match cell.number {
-                Some(number) => Ok((number + 0.0).to_bits()),
-                None => Err(cell.text.clone()),
-            };
-            let key = self.keys.iter().map(|name| cell_of(row, name).map_or(Err(None), value));
-            let place = *places.entry(Vec::from_iter(key)).or_insert(groups.len());
-            match groups.get_mut(place) {
-                Some(group) => group.push(row),
-                None => {
-                    self.keys.iter().try_for_each(|_| check(&Cell::default()))?;
-                    groups.push(vec![row]);
+            let lists = Vec::from_iter(self.keys.iter().map(|name| values_of(row, name)));
+            let mut choice = vec![0; lists.len()];
+            loop {
+                let key = Vec::from_iter(lists.iter().zip(&choice).map(|(list, at)| list.get(*at)));
+                let identities = Vec::from_iter(key.iter().map(|cell| cell.map(identity)));
+                let place = *places.entry(identities).or_insert(groups.len());
+                match groups.get_mut(place) {
+                    // The row has a value twice.
+                    Some(group) if group.rows.last().is_some_and(|it| std::ptr::eq(*it, row)) => {}
+                    Some(group) => group.rows.push(row),
+                    None => {
+                        self.keys.iter().try_for_each(|_| check(&Cell::default()))?;
+                        groups.push(Group { key, rows: vec![row] });
+                    }
                 }
+                if !advance(&mut choice, &lists) {
+                    break;
+                }
+                // Long lists have very many combinations.
+                check(&Cell::default())?;
             }
         }
         groups.iter().map(|group| self.reduce(group, check)).collect()
     }
 
-    fn reduce(&self, group: &[&Row], check: &mut dyn FnMut(&Cell) -> Result<()>) -> Result<Row> {
-        let key = |name: &String| {
-            let cell = group.first().and_then(|row| cell_of(row, name));
+    fn reduce(&self, group: &Group<'_>, check: &mut dyn FnMut(&Cell) -> Result<()>) -> Result<Row> {
+        let named = |(name, cell): (&String, &Option<&Cell>)| {
             cell.cloned().unwrap_or_default().named(name.clone())
         };
-        let mut row = Vec::from_iter(self.keys.iter().map(key));
+        let mut row = Vec::from_iter(self.keys.iter().zip(&group.key).map(named));
         for Reducer { input, name } in &self.reducers {
             let cell = match input {
-                None => Cell::of_number(group.len() as f64),
+                None => Cell::of_number(group.rows.len() as f64),
                 Some((input, reduce)) => {
-                    reduce(&Vec::from_iter(group.iter().filter_map(|row| cell_of(row, input))))
+                    reduce(&Vec::from_iter(group.rows.iter().flat_map(|row| values_of(row, input))))
                 }
             };
             check(&cell)?;
@@ -106,12 +121,34 @@ impl Grouping {
     }
 }
 
+fn values_of<'r>(row: &'r Row, name: &str) -> &'r [Cell] {
+    cell_of(row, name).map_or(&[], Cell::values)
+}
+
+/// Moves to the next choice of one value from each list. Returns `false` after the last.
+fn advance(choice: &mut [usize], lists: &[&[Cell]]) -> bool {
+    choice.iter_mut().zip(lists).rev().any(|(at, list)| {
+        *at = if *at + 1 < list.len() { *at + 1 } else { 0 };
+        *at > 0
+    })
+}
+
+/// Its number where it has one, so that 1 and 1.0 are equal, or else its text.
+fn identity(cell: &Cell) -> (Option<u64>, Option<&Bytes>) {
+    let number = cell.number.map(|number| (number + 0.0).to_bits());
+    (number, cell.text.as_ref().filter(|_| number.is_none()))
+}
+
 fn numbers<'a>(cells: &'a [&Cell]) -> impl Iterator<Item = f64> + 'a {
     cells.iter().filter_map(|cell| number(cell))
 }
 
-fn distinct(cells: &[&Cell]) -> BTreeSet<bytes::Bytes> {
-    cells.iter().filter_map(|cell| cell.to_text()).collect()
+/// The first of all equal values, in the order of their texts.
+fn distinct(cells: &[&Cell]) -> Vec<Cell> {
+    let firsts = BTreeMap::from_iter(cells.iter().rev().map(|cell| (identity(cell), *cell)));
+    let mut values = Vec::from_iter(firsts.into_values().cloned());
+    values.sort_by_cached_key(Cell::to_text);
+    values
 }
 
 fn mean(cells: &[&Cell]) -> Option<f64> {

@@ -27,7 +27,7 @@ impl Parser<'_> {
             _ => self.affixed()?,
         };
         Ok(match pattern.to_lower() {
-            Pattern::Wildcard(pieces) if pieces == [Piece::Any] => Node::All,
+            Pattern::Wildcard(pieces) if pieces == [Piece::Any] && !self.names_fields => Node::All,
             Pattern::Exact(word) if self.is_ignored(&word) => Node::Ignored,
             Pattern::Exact(word) => {
                 let stem = self.options.stemmer.map(|it| text::stem(it, &word).into_owned());
@@ -83,6 +83,7 @@ impl Parser<'_> {
         }
         let mut nodes = Vec::from_iter(words.iter().cloned().map(Node::Word));
         if words.len() > 1 {
+            let words = words.into_iter().map(|word| vec![word]).collect();
             nodes.push(Node::Near(Near { words, slop: 0, in_order: true }));
         }
         Ok(Node::joined(nodes, Node::And))
@@ -112,7 +113,11 @@ impl Parser<'_> {
         let mut patterns = Vec::new();
         while patterns.is_empty() || self.scanner.eat("|") {
             self.scanner.count()?;
-            let tag = self.tag()?;
+            // Stored tags are trimmed too.
+            let tag = match self.tag()? {
+                Pattern::Exact(tag) => Pattern::Exact(tag.trim_ascii().to_vec()),
+                pattern => pattern,
+            };
             if tag == Pattern::Exact(Vec::new()) {
                 check_empty([field].into_iter())?;
             }
@@ -139,12 +144,8 @@ impl Parser<'_> {
             return self.scanner.fail("a '{' is not closed");
         };
         let mut pieces = pieces(text, b"*")?;
-        // Stored tags are trimmed too.
         if let Some(Piece::Literal(last)) = pieces.last_mut() {
             last.truncate(last.trim_ascii_end().len());
-        }
-        if let [Piece::Literal(only)] = &mut pieces[..] {
-            *only = only.trim_ascii().to_vec();
         }
         if pieces.is_empty() { self.scanner.expected("a tag") } else { pattern(pieces) }
     }

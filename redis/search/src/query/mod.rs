@@ -1,6 +1,7 @@
 //! The query language: its tree, and the [`parser`] that builds it.
 
 mod atoms;
+mod near;
 mod parser;
 mod scanner;
 
@@ -69,7 +70,8 @@ pub(crate) struct Word {
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct Near {
-    pub(crate) words: Vec<Word>,
+    /// Each with its alternatives.
+    pub(crate) words: Vec<Vec<Word>>,
     /// How many other words may be in between.
     pub(crate) slop: usize,
     pub(crate) in_order: bool,

@@ -6,12 +6,13 @@
 //! | 2 and later | `-`, `~`, `@field:` | intersection | `\|` |
 
 use std::collections::BTreeMap;
+use std::mem::replace;
 use std::str::FromStr;
 
 use bytes::Bytes;
 use frostem::Stemmer;
 
-use super::{Near, Nearest, Node, Query, Scanner, Target};
+use super::{Nearest, Node, Query, Scanner, Target};
 use crate::definition::{Definition, Field, Flag, Type};
 use crate::error::{Result, invalid, shown, unsupported};
 use crate::text::is_in_word;
@@ -29,7 +30,7 @@ pub(crate) struct Options {
     /// `None` with VERBATIM.
     pub(crate) stemmer: Option<Stemmer>,
     pub(crate) keeps_stop_words: bool,
-    /// The fields of words that name none.
+    /// The fields in which words are searched, unless the query names fewer.
     pub(crate) text_fields: Vec<u16>,
     pub(crate) slop: Option<usize>,
     pub(crate) in_order: bool,
@@ -41,6 +42,8 @@ pub(super) struct Parser<'a> {
     pub(super) options: &'a Options,
     /// The text fields that words refer to here.
     pub(super) fields: Vec<u16>,
+    /// Whether the query has named them.
+    pub(super) names_fields: bool,
     parameter_bytes: usize,
 }
 
@@ -50,14 +53,15 @@ pub(crate) fn parse(text: &[u8], definition: &Definition, options: &Options) -> 
         return invalid(format!("the query is longer than {MAX_QUERY_BYTES} bytes"));
     }
     let (scanner, fields) = (Scanner::new(text), options.text_fields.clone());
-    let mut parser = Parser { scanner, definition, options, fields, parameter_bytes: 0 };
+    let mut parser =
+        Parser { scanner, definition, options, fields, names_fields: false, parameter_bytes: 0 };
     let mut filter = if parser.is_at_operand() { parser.expression()? } else { Node::Ignored };
     let nearest = parser.scanner.eat("=>").then(|| parser.nearest()).transpose()?;
     if parser.scanner.peek().is_some() {
         return parser.scanner.expected("a word, a field or the end");
     }
     if options.slop.is_some() || options.in_order {
-        filter.require_near(options.slop.unwrap_or(usize::MAX), options.in_order);
+        filter.require_near(options.slop.unwrap_or(usize::MAX), options.in_order)?;
     }
     Ok(Query { filter, nearest })
 }
@@ -88,7 +92,7 @@ impl<'a> Parser<'a> {
 
     /// Skips punctuation that only separates words, and says whether an operand follows.
     fn is_at_operand(&mut self) -> bool {
-        self.scanner.take_while(|it| it.is_ascii_whitespace() || b".,!?&#^+/`".contains(&it));
+        self.scanner.skip_separators(b".,!?&#^+/`");
         let begins = |byte: u8| is_in_word(byte) || b"\\(-~@*\"'%$".contains(&byte);
         self.scanner.peek().is_some_and(begins)
     }
@@ -132,6 +136,7 @@ impl<'a> Parser<'a> {
     }
 
     fn is_at_plain_word(&mut self) -> bool {
+        self.scanner.skip_separators(b"");
         self.scanner.peek().is_some_and(is_in_word) && !self.scanner.sees("ismissing(")
     }
 
@@ -148,9 +153,10 @@ impl<'a> Parser<'a> {
                 fields.extend((!fields.contains(&other.number)).then_some(other.number));
             }
             self.scanner.expect(":")?;
-            let outer = std::mem::replace(&mut self.fields, fields);
+            fields.retain(|number| self.options.text_fields.contains(number));
+            let outer = (replace(&mut self.fields, fields), replace(&mut self.names_fields, true));
             let inner = self.unary();
-            self.fields = outer;
+            (self.fields, self.names_fields) = outer;
             return inner;
         }
         if field.kind == Type::Numeric && !self.scanner.sees(":") {
@@ -182,12 +188,12 @@ impl<'a> Parser<'a> {
 
     /// Applies any `=>{$name: value; …}` after a node.
     fn attributes(&mut self, mut node: Node) -> Result<Node> {
-        let (mut weight, mut slop, mut in_order) = (None, None, false);
+        let (mut weight, mut slop, mut in_order) = (None, None, None);
         for (name, value) in self.attribute_list()? {
             match (name.as_str(), &mut node) {
                 ("WEIGHT", _) => weight = Some(number::<f64>(&name, &value)?),
                 ("SLOP", _) => slop = Some(number(&name, &value)?),
-                ("INORDER", _) => in_order = value.eq_ignore_ascii_case(b"true"),
+                ("INORDER", _) => in_order = Some(boolean(&name, &value)?),
                 ("YIELD_DISTANCE_AS", Node::Ball { target, .. }) => {
                     target.alias = Some(alias(&value))
                 }
@@ -196,8 +202,9 @@ impl<'a> Parser<'a> {
                 _ => return unsupported(&format!("${name}")),
             }
         }
-        if slop.is_some() || in_order {
-            node.require_near(slop.unwrap_or(usize::MAX), in_order);
+        if slop.is_some() || in_order.is_some_and(|it| it != self.options.in_order) {
+            let slop = slop.or(self.options.slop).unwrap_or(usize::MAX);
+            node.require_near(slop, in_order.unwrap_or(self.options.in_order))?;
         }
         match weight {
             Some(weight) if !(0.0..1e12).contains(&weight) => invalid("$weight is out of range"),
@@ -294,6 +301,14 @@ fn number<T: FromStr>(of: &str, value: &[u8]) -> Result<T> {
         .map_or_else(|| invalid(format!("{of}: {} is no valid number", shown(value))), Ok)
 }
 
+fn boolean(of: &str, value: &[u8]) -> Result<bool> {
+    match upper(value).as_str() {
+        "TRUE" | "1" => Ok(true),
+        "FALSE" | "0" => Ok(false),
+        _ => invalid(format!("{of}: {} is neither true nor false", shown(value))),
+    }
+}
+
 fn alias(value: &[u8]) -> String {
     String::from_utf8_lossy(value).into_owned()
 }
@@ -307,28 +322,5 @@ impl Node {
 
     fn wrapped(self, wrap: impl FnOnce(Box<Node>) -> Node) -> Node {
         if matches!(self, Node::Ignored) { self } else { wrap(Box::new(self)) }
-    }
-
-    /// Requires the words of every intersection to be near each other.
-    fn require_near(&mut self, slop: usize, in_order: bool) {
-        match self {
-            Node::And(children) => {
-                children.iter_mut().for_each(|child| child.require_near(slop, in_order));
-                let word =
-                    |it: &Node| if let Node::Word(word) = it { Some(word.clone()) } else { None };
-                let words = Vec::from_iter(children.iter().filter_map(word));
-                // A phrase, or an attribute further inside, has decided already.
-                if words.len() > 1 && !children.iter().any(|it| matches!(it, Node::Near(_))) {
-                    children.push(Node::Near(Near { words, slop, in_order }));
-                }
-            }
-            Node::Or(children) => {
-                children.iter_mut().for_each(|it| it.require_near(slop, in_order))
-            }
-            Node::Not(child) | Node::Optional(child) | Node::Weighted(_, child) => {
-                child.require_near(slop, in_order);
-            }
-            _ => {}
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! Reading the text of a query or an expression.
 
 use crate::error::{Error, Result, shown};
-use crate::text::is_in_word;
+use crate::text::{take_word, wide_separator};
 
 /// The most parentheses and operators inside each other.
 const MAX_DEPTH: usize = 64;
@@ -50,13 +50,16 @@ impl<'a> Scanner<'a> {
 
     /// Takes a word, and resolves its escapes. It is empty if none is next.
     pub(crate) fn word(&mut self) -> Vec<u8> {
-        let mut word = self.take_while(is_in_word).to_vec();
-        while let [b'\\', escaped, rest @ ..] = self.rest {
-            self.rest = rest;
-            word.push(*escaped);
-            word.extend(self.take_while(is_in_word));
+        take_word(&mut self.rest)
+    }
+
+    /// Skips blanks, these bytes, and the punctuation beyond ASCII that separates words.
+    pub(crate) fn skip_separators(&mut self, also: &[u8]) {
+        loop {
+            self.take_while(|it| it.is_ascii_whitespace() || also.contains(&it));
+            let Some(length) = wide_separator(self.rest) else { return };
+            self.rest = self.rest.get(length..).unwrap_or_default();
         }
-        word
     }
 
     /// Takes a name, which must be next.

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use super::Run;
 use crate::definition::Type;
 use crate::error::Result;
-use crate::part::{Cell, Hit};
+use crate::part::{Cell, Hit, List};
 use crate::query::Target;
-use crate::search::{Column, Purpose};
+use crate::search::Column;
 use crate::source::{Document, KeyType};
 use crate::words::parse_double;
 
@@ -51,7 +51,13 @@ impl Run<'_> {
             };
             let mut held = bytes;
             for (column, origin) in &columns {
-                let cell = self.cell(*origin, hit, &document)?;
+                let mut cell = self.cell(*origin, hit, &document)?;
+                if let Origin::Path(path, _) = origin
+                    && is_json
+                    && search.inputs.contains(&column.name)
+                {
+                    cell = self.with_all_values(cell, path, &document, held)?;
+                }
                 // Many columns may each hold a copy of one large value.
                 held += cell.as_ref().map_or(0, Cell::bytes);
                 self.check_bytes(held)?;
@@ -104,17 +110,39 @@ impl Run<'_> {
         let first = document.at(path).next()?.bytes.clone();
         if self.index.definition.on == KeyType::Hash {
             return Some((first, false));
-        } else if self.search.dialect >= 3 && matches!(self.search.purpose, Purpose::Search) {
+        } else if self.search.dialect >= 3 {
             let all = Vec::from_iter(document.at(path).map(|value| &value.bytes[..]));
             return Some(([&b"["[..], &all.join(&b','), b"]"].concat().into(), false));
         }
-        match &first[..] {
-            b"null" => None,
-            b"true" => Some(("1".into(), true)),
-            b"false" => Some(("0".into(), true)),
-            [b'"', ..] => Some((serde_json::from_slice::<String>(&first).ok()?.into(), false)),
-            _ => Some((first, true)),
+        scalar(first)
+    }
+
+    /// Gives the cell of a JSON path its values, unless it is the only one. Arrays are flattened.
+    fn with_all_values(
+        &self,
+        cell: Option<Cell>,
+        path: &str,
+        document: &Document,
+        mut held: usize,
+    ) -> Result<Option<Cell>> {
+        let mut items = Vec::new();
+        for value in document.at(path) {
+            let texts = match serde_json::from_slice::<Vec<serde_json::Value>>(&value.bytes) {
+                Ok(array) => array.iter().map(|item| item.to_string().into()).collect(),
+                Err(_) => vec![value.bytes.clone()],
+            };
+            for (text, is_number) in texts.into_iter().filter_map(scalar) {
+                let number = parse_double(&text).filter(|_| is_number);
+                let item = Cell { number, ..Cell::of_text(text) };
+                held += item.bytes();
+                self.check_bytes(held)?;
+                items.push(item);
+            }
         }
+        if cell.as_slice() == items {
+            return Ok(cell);
+        }
+        Ok(Some(Cell { list: Some(List { items }), ..cell.unwrap_or_default() }))
     }
 
     fn add_whole(&self, cells: &mut Vec<Cell>, document: Document) {
@@ -128,5 +156,16 @@ impl Run<'_> {
                 cells.push(Cell::of_text(value.bytes).named(value.path));
             }
         }
+    }
+}
+
+/// A JSON value as a client gets it, and whether it may be a number. `None` for null.
+fn scalar(json: Bytes) -> Option<(Bytes, bool)> {
+    match &json[..] {
+        b"null" => None,
+        b"true" => Some(("1".into(), true)),
+        b"false" => Some(("0".into(), true)),
+        [b'"', ..] => Some((serde_json::from_slice::<String>(&json).ok()?.into(), false)),
+        _ => Some((json, true)),
     }
 }

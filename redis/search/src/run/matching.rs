@@ -214,12 +214,11 @@ impl Run<'_> {
 
     /// Postings have no positions, so the documents themselves are read.
     fn near(&self, near: &Near, within: &RoaringBitmap) -> Result<RoaringBitmap> {
-        let mut fields = Vec::new();
-        for number in near.words.first().into_iter().flat_map(|word| &word.fields) {
-            if near.words.iter().all(|word| word.fields.contains(number)) {
-                fields.push(self.index.definition.numbered(*number)?);
-            }
-        }
+        let has_all = |field: &&Field| {
+            let is_in_field = |word: &Word| word.fields.contains(&field.number);
+            near.words.iter().all(|choices| choices.iter().any(is_in_field))
+        };
+        let fields = Vec::from_iter(self.index.definition.fields.iter().filter(has_all));
         let paths = Vec::from_iter(fields.iter().map(|field| field.path.as_str()));
         let mut found = RoaringBitmap::new();
         self.each_summary(within, &mut |id, summary| {
@@ -239,10 +238,15 @@ impl Run<'_> {
         for value in definition.scalars(field, document)? {
             let mut positions = vec![Vec::new(); near.words.len()];
             for (position, found) in definition.words(&value).enumerate() {
-                self.spend(near.words.len())?;
-                for (word, positions) in near.words.iter().zip(&mut positions) {
-                    let has_stem = |stem: &[u8]| *text::stem(definition.stemmer(), &found) == *stem;
-                    if word.pattern.matches(&found) || stem_in(word, field).is_some_and(has_stem) {
+                let has_stem = |stem: &[u8]| *text::stem(definition.stemmer(), &found) == *stem;
+                let is_found = |word: &Word| {
+                    word.fields.contains(&field.number)
+                        && (word.pattern.matches(&found)
+                            || stem_in(word, field).is_some_and(has_stem))
+                };
+                for (choices, positions) in near.words.iter().zip(&mut positions) {
+                    self.spend(choices.len())?;
+                    if choices.iter().any(is_found) {
                         positions.push(position);
                     }
                 }

@@ -84,3 +84,41 @@ fn a_json_number_is_a_number_in_every_dialect() {
     let mut table = search.aggregate(parts, usize::MAX, &|| false).unwrap();
     assert_eq!(show(&table.read(None, Protocol::Resp2)), "[1 [sum=5]]");
 }
+
+#[test]
+fn steps_read_all_values_of_a_json_path_or_a_list() {
+    let mut store = Store::new("ON JSON SCHEMA $.t[*] AS t TAG $.n AS n NUMERIC");
+    let tags = |tags: &[&'static str]| Vec::from_iter(tags.iter().map(|it| ("$.t[*]", *it)));
+    store.set("a", &[tags(&[r#""x""#, r#""y""#, r#""x""#]), vec![("$.n", "[1,2,null]")]].concat());
+    store.set("b", &[tags(&[r#""y""#]), vec![("$.n", "1.0")]].concat());
+    store.set("c", &[("$.n", "[]")]);
+    let reply = |arguments: &str| {
+        let search = Search::parse_aggregate(store.index.definition(), &words(arguments))?;
+        let parts = store.parts(&search, &[0..8000, 8000..16384])?;
+        let mut table = search.aggregate(parts, 100_000, &|| false)?;
+        Ok(show(&table.read(None, Protocol::Resp2)))
+    };
+    let reply = |it: &str| reply(it).unwrap_or_else(|error: neokv_search::Error| error.to_string());
+    for (arguments, expected) in [
+        ("* GROUPBY 1 @t REDUCE SUM 1 @n AS s", "[3 [t=x s=3] [t=y s=4] [t=Nil s=0]]"),
+        (
+            "* GROUPBY 2 @t @n REDUCE COUNT 0 AS c",
+            "[5 [t=x n=1 c=1] [t=x n=2 c=1] [t=y n=1 c=2] [t=y n=2 c=1] [t=Nil n=Nil c=1]]",
+        ),
+        (
+            "* GROUPBY 0 REDUCE COUNT_DISTINCT 1 @n AS d REDUCE TOLIST 1 @n AS l",
+            "[1 [d=2 l=[1 2]]]",
+        ),
+        (
+            "@t:{y} GROUPBY 1 @__key REDUCE TOLIST 1 @t AS l GROUPBY 1 @l REDUCE COUNT 0 AS c",
+            "[2 [l=x c=1] [l=y c=2]]",
+        ),
+        ("* FILTER exists(@n) GROUPBY 0 REDUCE COUNT 0 AS c", "[1 [c=2]]"),
+        ("* FILTER @t=='y'", "ERR 't' has several values; an expression needs one"),
+    ] {
+        assert_eq!([reply(arguments), reply(&format!("{arguments} DIALECT 3"))], [expected; 2]);
+    }
+    assert_eq!(reply("@t:{x} LOAD 1 @t"), "[1 [t=x]]");
+    assert_eq!(reply("@t:{x} LOAD 1 @t DIALECT 3"), r#"[1 [t=["x","y","x"]]]"#);
+    assert!(reply(&format!("* GROUPBY 60{}", " @t".repeat(60))).contains("100000 bytes"));
+}

@@ -28,6 +28,8 @@ fn every_form_of_a_query_finds_its_documents() {
     let store = shop();
     for (query, expected) in [
         ("*", "a b c d"),
+        ("@body:*", "b c"),
+        ("@tags:{\" sport \"}", "a"),
         ("run", "a b"),
         ("running", "a b d"),
         ("\"running\"", "a d"),
@@ -68,7 +70,52 @@ fn every_form_of_a_query_finds_its_documents() {
     }
     assert_eq!(store.keys("run", "VERBATIM"), "");
     assert_eq!(store.keys("hat", "INFIELDS 1 body"), "c");
+    assert_eq!(store.keys("@title|body:hat", "INFIELDS 1 @body"), "c");
+    assert_eq!(store.keys("hat", "INFIELDS 0"), "b c");
     assert_eq!(store.keys("red hat", "INORDER"), "b");
+}
+
+#[test]
+fn slop_and_order_apply_to_every_operand_or_are_refused() {
+    let mut store = Store::new("SCHEMA t TEXT u TEXT n NUMERIC");
+    store.set("near", &[("t", "red fast car"), ("n", "1")]);
+    store.set("far", &[("t", "car one two three red fast"), ("n", "1")]);
+    store.set("turned", &[("t", "car blue"), ("u", "red")]);
+    for (query, options, expected) in [
+        ("(red|blue) car", "SLOP 1 INORDER", "near"),
+        ("(red|blue) car", "SLOP 1", "near turned"),
+        ("(red|@u:blue) car", "SLOP 1", "near"),
+        ("red=>{$weight: 2} car @n:[1]", "SLOP 1", "near"),
+        ("(red fast) %cat% ~one -blue", "SLOP 0 INORDER", "near"),
+        ("((red|blue) car)=>{$slop: 1; $inorder: 1}", "", "near"),
+        ("(car red)=>{$inorder: false}", "SLOP 1 INORDER", "near"),
+        ("(red car)=>{$slop: 9}", "INORDER", "near"),
+        ("\"red fast\" @n:[1]", "SLOP 0", "far near"),
+        ("@n:[1] -(red car)", "SLOP 1", "far"),
+    ] {
+        for dialect in 1..=2 {
+            let found = store.keys(query, &format!("{options} DIALECT {dialect}"));
+            assert_eq!(found, expected, "{query}");
+        }
+    }
+    for query in ["\"red fast\" car", "((red fast)|blue) car", "(red|@n:[1]) car"] {
+        assert!(store.keys(query, "SLOP 1").starts_with("ERR SLOP and INORDER need"), "{query}");
+    }
+}
+
+#[test]
+fn typographic_punctuation_separates_words() {
+    let mut store = Store::new("SCHEMA t TEXT g TAG");
+    store.set(
+        "a",
+        &[("t", "“Quoted” alpha—beta user’s…\u{a0}東京、col·lecció x\\’y"), ("g", "“g”")],
+    );
+    let queries =
+        "quoted|beta|user|user’s|“alpha beta”|\"alpha—beta\"|東京|col·lecció|x\\’y|@g:{“g”}";
+    for query in queries.split('|') {
+        assert_eq!([store.keys(query, ""), store.keys(query, "DIALECT 2")], ["a"; 2], "{query}");
+    }
+    assert_eq!([store.keys("col", ""), store.keys("y", "")], [""; 2]);
 }
 
 #[test]
@@ -191,12 +238,16 @@ fn an_error_names_its_cause() {
         (&deep, "", "Syntax error at offset 64: it is nested more than 64 levels deep"),
         ("$p", "", "ERR No such parameter 'p'"),
         ("*", "SORTBY nope", "ERR Property 'nope' not loaded nor in schema"),
+        ("hat", "INFIELDS 1 nope", "ERR INFIELDS: unknown field 'nope'"),
+        ("(red hat)=>{$inorder: yes}", "", "ERR INORDER: 'yes' is neither true nor false"),
         ("*", "LIMIT 1 1000000", "ERR LIMIT exceeds the maximum of 1000000"),
         ("*", "HIGHLIGHT", "ERR 'HIGHLIGHT' is not supported; see docs/search.md"),
         ("*", "RETURN 2 a", "ERR RETURN has fewer than 2 arguments"),
     ] {
         assert_eq!(store.search(query, options), expected);
     }
+    let vectors = Store::new("SCHEMA v VECTOR FLAT 6 TYPE INT8 DIM 1 DISTANCE_METRIC L2");
+    assert_eq!(vectors.search("*", "SORTBY v"), "ERR SORTBY: 'v' is a vector; name a distance");
     for (definition, expected) in [
         ("TEMPORARY 5 SCHEMA a TAG", "'TEMPORARY' is not supported"),
         ("SCHEMA a TEXT PHONETIC dm:en", "'PHONETIC' is not supported"),
