@@ -18,7 +18,10 @@ use crate::error::CommandError;
 use crate::process::budget::{Budget, Reservation, Shares};
 
 /// Writes never wait for a queue of at most this many keys.
-pub(crate) const MIN_QUEUE_LIMIT: usize = 256;
+pub(crate) const MIN_QUEUE_LIMIT: usize = 8;
+
+/// The limit until a pass has measured the rate.
+const FIRST_QUEUE_LIMIT: usize = 256;
 
 /// A stored namespace, and the number of an index.
 pub(crate) type IndexId = (u32, u64);
@@ -37,6 +40,10 @@ pub(crate) struct Indexes {
     pub(crate) passed: Notify,
     /// The queued keys above which their writers wait.
     pub(crate) queue_limit: AtomicUsize,
+    /// The keys of the writers that have stopped waiting since the last pass.
+    admitted: AtomicUsize,
+    /// The keys that were indexed from the backlog.
+    pub(crate) worked_off: AtomicU64,
     pub(crate) status: Mutex<Status>,
     /// The batches of writes that have waited.
     pub(crate) throttled: AtomicU64,
@@ -104,7 +111,9 @@ impl Indexes {
             recent: Recent::default(),
             wake: Notify::new(),
             passed: Notify::new(),
-            queue_limit: AtomicUsize::new(4 * MIN_QUEUE_LIMIT),
+            queue_limit: AtomicUsize::new(FIRST_QUEUE_LIMIT),
+            admitted: AtomicUsize::new(0),
+            worked_off: AtomicU64::new(0),
             status: Mutex::default(),
             throttled: AtomicU64::new(0),
             cursors: Mutex::default(),
@@ -114,6 +123,19 @@ impl Indexes {
     /// Whether writers of indexed keys must wait while this many are queued.
     pub(crate) fn is_behind(&self, queued: usize) -> bool {
         queued > self.queue_limit.load(Ordering::Relaxed)
+    }
+
+    /// Whether a waiting writer of `keys` may go on. Those before it count although they may not be
+    /// queued yet, or else all would go on at once.
+    pub(crate) fn admit(&self, queued: usize, keys: usize) -> bool {
+        let add = |before: usize| (!self.is_behind(queued + before)).then_some(before + keys);
+        self.admitted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+    }
+
+    /// Lets the waiting writers ask again.
+    pub(crate) fn admit_more(&self) {
+        self.admitted.store(0, Ordering::Relaxed);
+        self.passed.notify_waiters();
     }
 
     /// Whether waiting for a pass may help, which it does not while passes fail.

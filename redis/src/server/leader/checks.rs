@@ -30,9 +30,6 @@ use crate::machine::LogCommand;
 use crate::server::Context;
 use crate::state::search::MIN_QUEUE_LIMIT;
 
-const INDEXER_BEHIND: &str =
-    "BUSY the search indexes are behind; the command was not executed, retry later";
-
 /// The checks of a batch of writes, over all its attempts.
 #[derive(Default)]
 pub(crate) struct Checks {
@@ -82,7 +79,7 @@ impl Checks {
     /// Checks the proposals that this store will run. Some may be empty afterwards.
     ///
     /// # Errors
-    /// The indexer has not caught up, or the disk has not delivered their rows, in time.
+    /// The disk has not delivered their rows in time.
     pub(crate) async fn run(
         &mut self,
         proposals: &mut [Proposal<'_>],
@@ -97,8 +94,9 @@ impl Checks {
         if let Some(context) = proposals.first().map(|it| it.leader.context)
             && let changed = context.engine.changed_keys()
             && (changed.len() > MIN_QUEUE_LIMIT || changed.has_backlog())
+            && (context.services.state().indexes.is_behind(changed.len()) || changed.has_backlog())
         {
-            Box::pin(wait_for_indexer(context, proposals)).await?;
+            Box::pin(wait_for_indexer(context, proposals)).await;
         }
         let Some(first) = proposals.first().filter(|it| loads::in_advance(it.leader.context))
         else {
@@ -157,47 +155,48 @@ impl Checks {
     }
 }
 
-/// Slows writes of indexed keys down to the rate of the indexer. Other writes pass.
-async fn wait_for_indexer(
-    context: &Context,
-    proposals: &[Proposal<'_>],
-) -> Result<(), CommandError> {
+/// Slows writes of indexed keys down to the rate of the indexer. Other writes pass. After half of
+/// their time they all do, and the backlog takes what the indexer has no time for.
+async fn wait_for_indexer(context: &Context, proposals: &[Proposal<'_>]) {
     let (queue, indexes) = (context.engine.changed_keys(), &context.services.state().indexes);
-    // Before the look at the backlog, so that the pass that ends it is not missed.
-    let passed = indexes.passed.notified();
-    let deadline = Instant::now() + context.settings.config.write_timeout / 2;
-    let is_held = indexes.is_behind(queue.len())
-        && writes_any(proposals, |namespace, key| queue.follows(namespace, key));
-    if !is_held {
-        // A backlog may take minutes, so its writers only let each pass have its turn.
-        if queue.has_backlog()
-            && indexes.is_working()
-            && writes_any(proposals, |namespace, key| queue.has_backlog_beside(namespace, key))
-        {
-            indexes.throttled.fetch_add(1, Ordering::Relaxed);
-            indexes.wake.notify_one();
-            _ = timeout_at(deadline, passed).await;
-        }
-        return Ok(());
+    let count = count_writes(proposals, |namespace, key| queue.follows(namespace, key));
+    if count == 0 {
+        return;
     }
-    indexes.throttled.fetch_add(1, Ordering::Relaxed);
-    loop {
+    let deadline = Instant::now() + context.settings.config.write_timeout / 2;
+    // A backlog may take minutes, so its writers wait only until it has lost twice what they add.
+    let due = indexes.worked_off.load(Ordering::Relaxed) + 2 * count as u64;
+    let is_beside = |namespace, key: &[u8]| queue.has_backlog_beside(namespace, key);
+    let mut has_waited = false;
+    while indexes.is_working() {
+        // First, so that no pass is missed.
         let passed = indexes.passed.notified();
-        if !indexes.is_behind(queue.len()) {
-            return Ok(());
+        let adds_to_backlog = queue.has_backlog()
+            && !context.disk.refusing()
+            && indexes.worked_off.load(Ordering::Relaxed) < due
+            && count_writes(proposals, is_beside) > 0;
+        if !adds_to_backlog {
+            if indexes.admit(queue.len(), count) {
+                return;
+            }
+            indexes.wake.notify_one();
         }
-        indexes.wake.notify_one();
-        timeout_at(deadline, passed).await.map_err(|_| CommandError::custom(INDEXER_BEHIND))?;
+        if !std::mem::replace(&mut has_waited, true) {
+            indexes.throttled.fetch_add(1, Ordering::Relaxed);
+        }
+        if timeout_at(deadline, passed).await.is_err() {
+            return;
+        }
     }
 }
 
-/// Whether a proposal that this store runs writes a key that passes the test.
-fn writes_any(proposals: &[Proposal<'_>], test: impl Fn(u32, &[u8]) -> bool) -> bool {
-    let mut own =
-        proposals.iter().filter(|it| !(it.leader.to.is_elsewhere() || it.is_for_snapshot));
-    own.any(|proposal| {
+/// How many keys that pass the test are written by the proposals that this store runs.
+fn count_writes(proposals: &[Proposal<'_>], test: impl Fn(u32, &[u8]) -> bool) -> usize {
+    let own = proposals.iter().filter(|it| !(it.leader.to.is_elsewhere() || it.is_for_snapshot));
+    let count = |proposal: &Proposal<'_>| {
         let calls = proposal.commands.iter().flat_map(LogCommand::calls);
-        let mut written = calls.flat_map(|(command, args)| keys(command.keys, args));
-        written.any(|key| test(proposal.terms.origin.namespace, key))
-    })
+        let written = calls.flat_map(|(command, args)| keys(command.keys, args));
+        written.filter(|key| test(proposal.terms.origin.namespace, key)).count()
+    };
+    own.map(count).sum()
 }

@@ -59,7 +59,8 @@ pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) 
             biased;
             _ = stop.changed() => return,
             () = shared.wake.notified(), if !has_failed => {}
-            () = sleep(pause) => {}
+            // Writes that have changed nothing cause no pass.
+            () = sleep(pause) => shared.admit_more(),
         }
     }
 }
@@ -100,7 +101,7 @@ pub(super) async fn view(context: &Arc<Context>, searched: Option<IndexId>) -> R
             // Waiting would not help, and deletes may be what makes room on the disk.
             shared.queue_limit.store(usize::MAX, Ordering::Relaxed);
         }
-        shared.passed.notify_waiters();
+        shared.admit_more();
         passed
     };
     let passed = neokv_raftstore::spawn_blocking(|| simulation::with_stalls(work)).await;
@@ -125,7 +126,8 @@ fn pass(context: &Context, indexer: &mut Indexer, searched: Option<IndexId>) -> 
     simulation::stall(Place::Indexing);
     let indexed = work.update(&mut open.indexes, &changes)?;
     engine.forget_changes(keys.snapshot()).map_err(storage)?;
-    shared.queue_limit.store(queue_limit(context, indexed, began.elapsed()), Ordering::Relaxed);
+    let limit = queue_limit(shared.queue_limit.load(Ordering::Relaxed), indexed, began.elapsed());
+    shared.queue_limit.store(limit, Ordering::Relaxed);
     let is_pruned = !earlier.is_empty() && work.prune(&mut open.indexes, &earlier)?;
     if !is_pruned && may_catch_up(context) {
         work.catch_up(&mut open.indexes, &earlier, searched, &mut indexer.last_turn)?;
@@ -145,11 +147,11 @@ fn may_catch_up(context: &Context) -> bool {
 }
 
 /// How many keys make [`MAX_QUEUED_TIME`], by a pass that has indexed this many in this time.
-fn queue_limit(context: &Context, keys: usize, time: Duration) -> usize {
-    let before = context.services.state().indexes.queue_limit.load(Ordering::Relaxed);
+fn queue_limit(before: usize, keys: usize, time: Duration) -> usize {
     let fitting = keys as u128 * MAX_QUEUED_TIME.as_micros() / time.as_micros().max(1);
-    // A few keys say little about the rate.
-    let measured = usize::try_from(fitting).ok().filter(|_| keys >= MIN_QUEUE_LIMIT / 4);
+    // A few quick keys say little about the rate, unless the limit allows no more.
+    let is_telling = keys >= (before / 2).min(64) || keys > 0 && time > MAX_QUEUED_TIME;
+    let measured = usize::try_from(fitting).ok().filter(|_| is_telling);
     measured.unwrap_or(before).clamp(MIN_QUEUE_LIMIT, MAX_QUEUE_LIMIT)
 }
 
@@ -161,5 +163,24 @@ fn status(indexes: &IndexMap, current_at: Option<Instant>) -> Status {
         failures: sum(Index::failures),
         stale_slots: sum(|index| index.stale_slots(0..SLOTS).into()),
         current_at,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_falls_with_slow_keys_and_rises_with_quick_ones() {
+        for (before, keys, ms, after) in [
+            (256, 30, 600, 10),
+            (256, 1, 5000, MIN_QUEUE_LIMIT),
+            (256, 1, 50, 256),
+            (256, 0, 5000, 256),
+            (MIN_QUEUE_LIMIT, MIN_QUEUE_LIMIT, 1, 1600),
+            (usize::MAX, 0, 0, MAX_QUEUE_LIMIT),
+        ] {
+            assert_eq!(queue_limit(before, keys, Duration::from_millis(ms)), after);
+        }
     }
 }

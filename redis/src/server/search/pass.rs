@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use neokv_commands::command::documents::Stored;
@@ -21,9 +22,9 @@ use super::source::{self, Keys, MAX_DOCUMENT_BYTES, storage};
 use crate::server::Context;
 use crate::state::search::{IndexId, IndexMap};
 
-/// Where several namespaces have indexes, the time that one may take of a pass. Its other keys go
-/// to the backlog, so that only its own searches wait for them.
-const MAX_TENANT_TIME: Duration = Duration::from_secs(1);
+/// The time of a pass where several namespaces have indexes. The other keys go to the backlog, so
+/// that only their own searches wait for them.
+const MAX_SHARED_TIME: Duration = Duration::from_secs(1);
 
 /// How long one turn to catch up is, and how many steps it takes at most.
 const TURN_TIME: Duration = Duration::from_millis(50);
@@ -67,20 +68,32 @@ impl Pass<'_> {
         let keys = changes.keys.iter().map(|row| UserKey::decode_metadata(row));
         let mut keys = keys.collect::<std::result::Result<Vec<_>, _>>()?;
         keys.sort_unstable_by(|left, right| backlog::order(left).cmp(&backlog::order(right)));
-        let mut indexed = 0;
-        for own in keys.chunk_by(|left, right| left.namespace == right.namespace) {
-            indexed += self.update_tenant(indexes, own)?;
+        // The smallest first, so that a tenant with many keys takes no time from the others.
+        let mut tenants =
+            Vec::from_iter(keys.chunk_by(|left, right| left.namespace == right.namespace));
+        tenants.sort_by_key(|keys| keys.len());
+        let (deadline, mut indexed) = (Instant::now() + self.time_limit(indexes), 0);
+        for own in tenants {
+            indexed += self.update_tenant(indexes, own, deadline)?;
         }
         self.write().map(|()| indexed)
     }
 
-    fn update_tenant(&self, indexes: &mut IndexMap, keys: &[UserKey]) -> Result<usize> {
+    fn time_limit(&self, indexes: &IndexMap) -> Duration {
         let namespace = |id: &IndexId| id.0;
         let is_shared =
             indexes.keys().next().map(namespace) != indexes.keys().next_back().map(namespace);
         // A search may wait for two passes, and must then have time left to ask another replica.
         let most = self.context.settings.config.write_timeout / 3;
-        let deadline = Instant::now() + if is_shared { most.min(MAX_TENANT_TIME) } else { most };
+        if is_shared { most.min(MAX_SHARED_TIME) } else { most }
+    }
+
+    fn update_tenant(
+        &self,
+        indexes: &mut IndexMap,
+        keys: &[UserKey],
+        deadline: Instant,
+    ) -> Result<usize> {
         for (done, key) in keys.iter().enumerate() {
             if Instant::now() >= deadline || simulation::chooses(Place::Backlog) {
                 self.put_off(indexes, keys.split_at(done).1);
@@ -188,6 +201,7 @@ impl Pass<'_> {
         should_pause: &dyn Fn() -> bool,
     ) -> Result<()> {
         let (engine, mut has_paused) = (&self.context.engine, false);
+        let worked_off = &self.context.services.state().indexes.worked_off;
         for part in parts {
             let mut keys = match engine.backlog_keys(*part) {
                 Err(error @ EngineError::Corruption { .. }) => {
@@ -198,6 +212,7 @@ impl Pass<'_> {
             };
             while !has_paused && let Some(key) = keys.next() {
                 self.update_key(indexes, &key)?;
+                worked_off.fetch_add(1, Ordering::Relaxed);
                 has_paused = should_pause();
             }
             self.write()?;

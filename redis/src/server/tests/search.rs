@@ -180,7 +180,25 @@ async fn only_writes_of_indexed_keys_wait_for_the_indexer() {
     assert!(late.starts_with("TRYAGAIN failed to search all keys"), "{late}");
     drop(stalled);
     assert_eq!(client.receive().await, "1");
-    client.check(&[(COUNT, "[258]")]).await;
+    client.check(&[(COUNT, "[10]")]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_indexer_delays_a_write_but_does_not_refuse_it() {
+    let (node, port, _dir) = standalone(1, &["--write-timeout=10s"]).await;
+    let mut client = Client::connect(port).await;
+    client.check(&[CREATE, (COUNT, "[0]")]).await;
+    let indexes = &node.context().services.state().indexes;
+    let stalled = indexes.indexer.lock().await;
+    fill(&mut client, MIN_QUEUE_LIMIT + 1).await;
+    indexes.queue_limit.store(MIN_QUEUE_LIMIT, Ordering::Relaxed);
+    client.check(&[("HSET d:late t x", "1")]).await;
+    assert_eq!(indexes.throttled.load(Ordering::Relaxed), 1);
+    // Writers that have waited go on only while the queue has room for those before them.
+    assert_eq!([5, 5, 1].map(|keys| indexes.admit(0, keys)), [true, true, false]);
+    drop(stalled);
+    client.check(&[(COUNT, "[10]")]).await;
     node.stop().await;
 }
 
