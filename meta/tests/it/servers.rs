@@ -120,11 +120,13 @@ impl Servers {
     /// Stops all of them and starts them again.
     pub async fn restart(self) -> Servers {
         let Servers { network, all, timers } = self;
-        let mut restarted = Vec::new();
-        for server in all {
+        // All first: a running server's message to a stopped one holds that one's engine.
+        for server in &all {
             server.store.shutdown().await;
-            let Server { id, dir, store, machine } = server;
-            drop((store, machine));
+        }
+        let dirs = Vec::from_iter(all.into_iter().map(|server| (server.id, server.dir)));
+        let mut restarted = Vec::new();
+        for (id, dir) in dirs {
             restarted.push(Server::open(id, dir, &network, timers).await);
         }
         Servers { network, all: restarted, timers }

@@ -100,16 +100,17 @@ async fn an_install_for_which_the_disk_fills_after_its_begin_is_finished_by_a_re
     let dir = close(two).await;
     let snapshots = dir.path().join("snapshots");
     assert!(install_file(&snapshots).is_some(), "it is not finished");
+    // A message that is still under way would hold the other store's engine.
+    adding.abort();
+    let _ = adding.await;
+    close(one).await;
 
     std::fs::remove_file(filler).unwrap();
     let two = Node::open(dir, 2, network.for_store(2), steady).await;
     // Nobody has sent it again: the start has finished it.
     assert_eq!((sum(&two.engine, key), install_file(&snapshots)), (7, None));
     assert_eq!(two.region().descriptor().slots, slots(0, 8192));
-    adding.abort();
-    let _ = adding.await;
     close(two).await;
-    close(one).await;
 }
 
 /// Region 1 over the lower half, with a voter on each store.
