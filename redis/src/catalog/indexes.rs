@@ -14,6 +14,9 @@ use crate::error::CommandError;
 /// The most indexes of a deployment. Every store follows all of them.
 const MAX_INDEXES: usize = 4096;
 
+/// The first byte of an index's number is the version of its tokenizer.
+const VERSION_SHIFT: u32 = 56;
+
 /// How many decoded definitions are kept.
 const MAX_RECENT: usize = 16;
 
@@ -75,11 +78,16 @@ impl Recent {
 /// and another version of the tokenizer gets new ones.
 pub(crate) fn number(name: &str, definition: &[u8]) -> u64 {
     let mut hash = Sha256::new();
-    hash.update(neokv_search::VERSION.to_be_bytes());
     hash.update((name.len() as u64).to_be_bytes());
     hash.update(name);
     hash.update(definition);
-    hash.finalize().first_chunk().copied().map_or(0, u64::from_be_bytes)
+    let digest = hash.finalize().first_chunk().copied().map_or(0, u64::from_be_bytes);
+    u64::from(neokv_search::VERSION) << VERSION_SHIFT | digest >> (u64::BITS - VERSION_SHIFT)
+}
+
+/// Whether the rows of an index were made by this version of the tokenizer.
+pub(crate) fn is_of_this_version(number: u64) -> bool {
+    number >> VERSION_SHIFT == u64::from(neokv_search::VERSION)
 }
 
 /// The namespace, name and definition of every index.

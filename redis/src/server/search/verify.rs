@@ -11,6 +11,7 @@ use neokv_engine::Engine;
 use neokv_search::{Cache, Index, Result, Rows};
 
 use super::source::{IndexRows, Keys, MAX_DOCUMENT_BYTES};
+use crate::catalog::indexes::is_of_this_version;
 
 /// The most problems that are listed.
 const MAX_PROBLEMS: usize = 100;
@@ -45,6 +46,11 @@ fn check(engine: &Engine, unapplied: &[SlotRange], report: &mut IndexReport) -> 
     })?;
     let (queued, has_skipped) = (BTreeSet::from_iter(keys), Cell::new(false));
     for id @ (namespace, number) in Index::list(&rows)? {
+        // Its terms would differ from ours. This release's server replaces it by a backfill.
+        if !is_of_this_version(number) {
+            report.is_partial = true;
+            continue;
+        }
         let index = Index::open(id, &cache, &rows)?;
         let is_pending = |key: &[u8]| {
             let own = stale.iter().filter(|it| it.0 == namespace).map(|it| &it.1);

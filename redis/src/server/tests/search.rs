@@ -237,6 +237,13 @@ async fn a_restart_needs_no_backfill_and_a_corrupt_index_gets_one() {
     client.check(&[("DEL d:3", "1")]).await;
     until(&mut client, COUNT, |reply| reply == "[98]").await;
     assert_eq!(verify_indexes(&engine, &[]).problems, [""; 0]);
+
+    // Rows of another tokenizer are not corrupt.
+    let mut batch = engine.log_batch();
+    batch.put(Family::Default, [Index::row_range((0, 1 << 56)).start, b"k".into()].concat(), "?");
+    engine.write_log(batch, Durability::Buffered).unwrap();
+    let report = verify_indexes(&engine, &[]);
+    assert_eq!((report.is_partial, &report.problems[..]), (true, &[][..]));
     drop(engine);
     node.stop().await;
 }
