@@ -19,6 +19,10 @@ pub const BACKLOG: &[u8] = b"search-backlog";
 /// In place of a field, says that a deadline is that of the whole key.
 pub const WHOLE_KEY: u16 = u16::MAX;
 
+/// The field of a document that is invalid until some of its fields expire. It is listed as
+/// missing, and its deadline is that time.
+pub const HIDDEN: u16 = WHOLE_KEY - 1;
+
 const NAME: &Field = &Field::new("name", "the row belongs to the search indexes of this store");
 const NAMESPACE: &Field =
     &Field::new("namespace", "the namespace of the indexed keys").evidence(evidence::small);

@@ -28,8 +28,8 @@ mod value;
 
 pub(crate) use self::key::read_key;
 pub use self::key::{
-    BACKLOG, IndexId, Kind, PREFIXES, QUEUE, ROWS, WHOLE_KEY, backlog_key, decode_backlog_key,
-    is_row,
+    BACKLOG, HIDDEN, IndexId, Kind, PREFIXES, QUEUE, ROWS, WHOLE_KEY, backlog_key,
+    decode_backlog_key, is_row,
 };
 pub(crate) use self::value::read_value;
 pub use self::value::{

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use neokv_encoding::double::encode_key;
-use neokv_encoding::search::{Kind, Size, SortValue, Summary, WHOLE_KEY};
+use neokv_encoding::search::{HIDDEN, Kind, Size, SortValue, Summary, WHOLE_KEY};
 use neokv_encoding::slot::slot_of;
 use serde_json::Value as Json;
 use xxhash_rust::xxh3::xxh3_128;
@@ -39,11 +39,36 @@ pub(crate) struct Extracted {
     pub(crate) size: Size,
     /// Encoded.
     pub(crate) summary: Vec<u8>,
+    /// Why searches leave the document out until some of its fields have expired.
+    pub(crate) failure: Option<String>,
 }
 
 impl Definition {
-    /// Fails with [`Error::Invalid`] if a value does not suit its field.
+    /// Fails with [`Error::Invalid`] if a value that never expires does not suit its field.
     pub(crate) fn extract(&self, key: &[u8], document: &Document) -> Result<Extracted> {
+        let why = match self.extract_valid(key, document) {
+            Err(Error::Invalid(why)) => why,
+            other => return other,
+        };
+        // No write marks the time at which an invalid field expires. So the rest is indexed now,
+        // and hidden until then.
+        let remainder = |time_ms: u64| {
+            let mut rest = document.clone();
+            rest.values.retain(|value| !(1..=time_ms).contains(&value.expire_ms));
+            self.extract_valid(key, &rest)
+        };
+        let mut deadlines = Vec::from_iter(document.values.iter().map(|value| value.expire_ms));
+        deadlines.retain(|time_ms| *time_ms != 0);
+        deadlines.sort_unstable();
+        let first_valid = deadlines.partition_point(|time_ms| remainder(*time_ms).is_err());
+        let Some(time_ms) = deadlines.get(first_valid) else { return invalid(why) };
+        let mut found = remainder(*time_ms)?;
+        found.add(term_entry(Kind::Missing, HIDDEN, b""))?;
+        found.add_deadline(*time_ms, HIDDEN)?;
+        Ok(Extracted { failure: Some(why), ..found })
+    }
+
+    fn extract_valid(&self, key: &[u8], document: &Document) -> Result<Extracted> {
         // By field, because several may have the same path.
         let values = self.fields.iter().flat_map(|field| document.at(&field.path));
         if values.map(|it| it.bytes.len()).sum::<usize>() > MAX_DOCUMENT_BYTES {
@@ -51,7 +76,7 @@ impl Definition {
         }
         let size = Size { slot: slot_of(key), words: 0, top_frequency: 0 };
         let (entries, vectors, summary) = Default::default();
-        let mut found = Extracted { entries, vectors, size, summary };
+        let mut found = Extracted { entries, vectors, size, summary, failure: None };
         found.add_deadline(document.expire_ms, WHOLE_KEY)?;
         let mut sorted_by = Vec::new();
         for field in &self.fields {

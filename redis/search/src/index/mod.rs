@@ -151,16 +151,16 @@ impl Index {
             return Ok(());
         }
         let before = (self.header.words, self.header.failures);
-        let new = match self.read(key, documents) {
-            Err(Error::Invalid(why)) => {
-                self.header.failures = self.header.failures.saturating_add(1);
-                self.header.last_error = why.into_bytes();
-                self.header.last_error_key =
-                    key.iter().take(MAX_ERROR_KEY_BYTES).copied().collect();
-                None
-            }
-            read => read?,
+        let (failure, new) = match self.read(key, documents) {
+            Ok(new) => (new.as_ref().and_then(|it| it.failure.clone()), new),
+            Err(Error::Invalid(why)) => (Some(why), None),
+            Err(error) => return Err(error),
         };
+        if let Some(why) = failure {
+            self.header.failures = self.header.failures.saturating_add(1);
+            self.header.last_error = why.into_bytes();
+            self.header.last_error_key = key.iter().take(MAX_ERROR_KEY_BYTES).copied().collect();
+        }
         self.replace(key, new.as_ref(), batch)?;
         if before != (self.header.words, self.header.failures) {
             self.save_header(batch);

@@ -16,7 +16,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use neokv_encoding::search::{Kind, SIZES_PER_BLOCK, Size, WHOLE_KEY};
+use neokv_encoding::search::{HIDDEN, Kind, SIZES_PER_BLOCK, Size, WHOLE_KEY};
 use neokv_encoding::slot::{SLOTS, slot_of};
 use roaring::RoaringBitmap;
 
@@ -24,7 +24,7 @@ use crate::error::{Error, Result, corrupt};
 use crate::index::{Index, sizes};
 use crate::keys::{blocks_of, deadline, each_numbered};
 use crate::part::Part;
-use crate::query::Target;
+use crate::query::{Node, Target};
 use crate::search::{Purpose, Search};
 use crate::source::{Document, Documents, Rows};
 
@@ -158,6 +158,13 @@ impl<'a> Run<'a> {
         run.expired = run.find_expired()?;
         if let Some(gone) = run.expired.remove(&WHOLE_KEY) {
             *run.universe.to_mut() -= gone;
+        }
+        if index.first_deadline_ms != u64::MAX {
+            let marked = run.matches(&Node::Missing { field: HIDDEN }, &run.universe)?;
+            let hidden = run.unexpired(HIDDEN, &marked).into_owned();
+            if !hidden.is_empty() {
+                *run.universe.to_mut() -= hidden;
+            }
         }
         Ok(run)
     }

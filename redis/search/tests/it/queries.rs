@@ -224,6 +224,24 @@ fn what_has_expired_is_neither_found_nor_counted() {
 }
 
 #[test]
+fn a_document_is_found_as_soon_as_its_invalid_fields_have_expired() {
+    let mut store = Store::new("SCHEMA t TAG u TAG m NUMERIC n NUMERIC");
+    let mut document = Document::new(0);
+    for (path, expire_ms) in [("t", 0), ("m", 2000), ("n", 3000), ("u", 4000)] {
+        document.push(path, "x", expire_ms);
+    }
+    store.put("a", Some(document));
+    for (now_ms, expected) in [(1999, ""), (2999, ""), (3000, "a")] {
+        store.now_ms = now_ms;
+        assert_eq!(["*", "@t:{x} @u:{x}"].map(|it| store.keys(it, "")), [expected; 2], "{now_ms}");
+    }
+    assert_eq!((store.index.failures(), store.problems()), (1, vec![]));
+    store.now_ms = 1000;
+    store.set("a", &[("t", "x")]);
+    assert_eq!((store.keys("*", ""), store.problems()), ("a".into(), vec![]));
+}
+
+#[test]
 fn an_error_names_its_cause() {
     let (store, deep) = (shop(), "(".repeat(100_000));
     for (query, options, expected) in [
