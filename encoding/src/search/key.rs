@@ -30,7 +30,10 @@ const INDEX: &Field = &Field::new("index", "a hash of the index's name and defin
 const PART: &Field = &Field::new("part", "its position in the backlog of the namespace");
 const KIND: &Field =
     &Field::new("kind", "what the row holds").show(show_kind).evidence(evidence::tag);
-const FIELD: &Field = &Field::new("field", "its position in the schema; 65535 is the whole key");
+const FIELD: &Field = &Field::new(
+    "field",
+    "its position in the schema; 65535 is the whole key, and 65534 hides an invalid document",
+);
 const USER_KEY: &Field = &Field::new("key", "the key of the document");
 const TERM: &Field = &Field::new("term", "a tag, a word or the stem of a word");
 const END: &Field = &Field::new("end", "zero, so that a term sorts before its extensions");
