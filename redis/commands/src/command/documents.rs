@@ -3,6 +3,8 @@
 //! An index describes what is stored. A search decides expiry by its own time, and waits for locks
 //! before it takes its snapshot.
 
+use std::cmp::Reverse;
+
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
@@ -40,16 +42,7 @@ impl Stored<'_> {
     ) -> Result<Option<u64>, CommandError> {
         let (key, namespace) = (Bytes::copy_from_slice(key), self.namespace);
         let unlocked = Unlocked(self.read);
-        // At time 0 nothing has expired.
-        let view = View::new(ViewSource {
-            read: &unlocked,
-            now_ms: 0,
-            namespace,
-            slots: SlotRange::ALL,
-            seed: 0,
-            cursors: None,
-            max_reply_bytes: self.max_bytes,
-        });
+        let view = self.view(&unlocked);
         if kind != KeyType::Json {
             let Some((hash, gone_ms)) = view.open_if_hash(&key)? else { return Ok(None) };
             return each_field(&view, &hash, paths, visit).map(|()| Some(gone_ms));
@@ -61,6 +54,47 @@ impl Stored<'_> {
         let paths = paths.unwrap_or(&["$"]);
         indexed::each_match(&view, &key, paths, |path, value| visit(path.as_bytes(), value, 0))?;
         Ok(Some(deadlines.gone_ms()))
+    }
+
+    /// Like [`Stored::read`] on a hash, but stops after the value that exceeds the limit. The
+    /// fields that it leaves out expire no later than any that it visits.
+    pub fn read_longest_lived(
+        &self,
+        key: &[u8],
+        names: &[&str],
+        visit: Visit<'_>,
+    ) -> Result<Option<u64>, CommandError> {
+        let (key, unlocked) = (Bytes::copy_from_slice(key), Unlocked(self.read));
+        let view = self.view(&unlocked);
+        let Some((hash, gone_ms)) = view.open_if_hash(&key)? else { return Ok(None) };
+        let mut fields = Vec::new();
+        for name in names.iter().map(|name| name.as_bytes()) {
+            fields.push((view.stored_expiry(&hash, name)?, name));
+        }
+        fields.sort_by_key(|(expire_ms, _)| (*expire_ms != 0, Reverse(*expire_ms)));
+        let mut bytes = 0u64;
+        for (expire_ms, name) in fields {
+            let Some(value) = view.part(&hash, name)? else { continue };
+            bytes = bytes.saturating_add(value.len() as u64);
+            visit(name, value, expire_ms);
+            if bytes > self.max_bytes {
+                break;
+            }
+        }
+        Ok(Some(gone_ms))
+    }
+
+    fn view<'a>(&self, read: &'a Unlocked<'_>) -> View<'a> {
+        // At time 0 nothing has expired.
+        View::new(ViewSource {
+            read,
+            now_ms: 0,
+            namespace: self.namespace,
+            slots: SlotRange::ALL,
+            seed: 0,
+            cursors: None,
+            max_reply_bytes: self.max_bytes,
+        })
     }
 }
 

@@ -211,7 +211,7 @@ fn run(
         Kind::Keys => Search::keys(words.first().cloned(), KEYS_PER_PAGE),
     };
     let rows = IndexRows(view.rows.as_ref().unwrap_or(&view.keys).snapshot());
-    let keys = Keys(Stored { read: view.keys.snapshot(), namespace, max_bytes });
+    let keys = Keys::for_reply(Stored { read: view.keys.snapshot(), namespace, max_bytes });
     let scope = Scope::new(index, (&rows, &keys), 0).of_slots(spans);
     let scope = scope.limited(usize::try_from(max_bytes).unwrap_or(usize::MAX), is_interrupted);
     let statistics = request.statistics.clone().map(Part::from_bytes).transpose()?;

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use neokv_commands::command::documents::Stored;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::search::Queue;
 use neokv_encoding::slot::SLOTS;
@@ -18,7 +17,7 @@ use neokv_search::{Batch, Error, Index, Result};
 use tokio::time::Instant;
 
 use super::definitions::discard;
-use super::source::{self, Keys, MAX_DOCUMENT_BYTES, storage};
+use super::source::{self, Keys, storage};
 use crate::server::Context;
 use crate::state::search::{IndexId, IndexMap};
 
@@ -229,7 +228,7 @@ impl Pass<'_> {
     }
 
     fn documents(&self, namespace: u32) -> Keys<'_> {
-        Keys(Stored { read: self.keys, namespace, max_bytes: MAX_DOCUMENT_BYTES })
+        Keys::for_index(self.keys, namespace)
     }
 
     /// A corrupt index would fail every pass, so it is built again.

@@ -12,8 +12,9 @@ use neokv_search::{Batch, Document, Documents, Error, KeyType, Result, Rows, Vis
 
 use crate::error::CommandError;
 
-/// The limit on the values that are indexed of one document. It must be the same on all stores.
-pub(super) const MAX_DOCUMENT_BYTES: u64 = 64 << 20;
+/// The limit on what the indexer reads of one document. It must be the same on all stores, and
+/// above what an index accepts.
+const MAX_DOCUMENT_BYTES: u64 = 64 << 20;
 
 /// The index rows in one state of the engine, or in its newest.
 pub(super) struct IndexRows<'a>(pub(super) &'a dyn Read);
@@ -71,16 +72,37 @@ pub(super) fn storage(error: EngineError) -> Error {
 }
 
 /// The keys of a namespace.
-pub(super) struct Keys<'a>(pub(super) Stored<'a>);
+pub(super) struct Keys<'a> {
+    stored: Stored<'a>,
+    is_for_index: bool,
+}
+
+impl<'a> Keys<'a> {
+    /// Reads whole documents, or fails at the limit.
+    pub(super) fn for_reply(stored: Stored<'a>) -> Keys<'a> {
+        Keys { stored, is_for_index: false }
+    }
+
+    /// Of a hash beyond the limit, reads enough to tell when expiry makes it small enough.
+    pub(super) fn for_index(read: &'a dyn Read, namespace: u32) -> Keys<'a> {
+        let stored = Stored { read, namespace, max_bytes: MAX_DOCUMENT_BYTES };
+        Keys { stored, is_for_index: true }
+    }
+}
 
 impl Documents for Keys<'_> {
     fn read(&self, key: &[u8], kind: KeyType, paths: Option<&[&str]>) -> Result<Option<Document>> {
         let kind =
             if kind == KeyType::Json { metadata::KeyType::Json } else { metadata::KeyType::Hash };
         let mut values = Vec::new();
-        let visit =
-            &mut |path: &[u8], value, expire_ms| values.push((path.to_vec(), value, expire_ms));
-        let found = self.0.read((key, kind), paths, visit).map_err(|error| match error {
+        let mut found = self.stored.read((key, kind), paths, &mut push_to(&mut values));
+        if let (Err(_), Some(names), metadata::KeyType::Hash) = (&found, paths, kind)
+            && self.is_for_index
+        {
+            values.clear();
+            found = self.stored.read_longest_lived(key, names, &mut push_to(&mut values));
+        }
+        let found = found.map_err(|error| match error {
             CommandError::Engine(error) => Error::Storage(error.to_string()),
             // One corrupt or excessive document must not stop all indexes.
             other => Error::Invalid(other.to_string().trim_start_matches("ERR ").into()),
@@ -101,7 +123,7 @@ impl Documents for Keys<'_> {
         from: &[u8],
         visit: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Result<()> {
-        let Stored { read, namespace, .. } = self.0;
+        let Stored { read, namespace, .. } = self.stored;
         let row = |slot, name: &[u8]| [&metadata_slot_prefix(slot, namespace)[..], name].concat();
         let first = prefixes.first().map_or(&[][..], |prefix| prefix);
         let range = KeyRange::new(row(slots.start, from.max(first)), slots.end.to_be_bytes());
@@ -122,4 +144,8 @@ impl Documents for Keys<'_> {
         }
         Ok(())
     }
+}
+
+fn push_to(values: &mut Vec<(Vec<u8>, Bytes, u64)>) -> impl FnMut(&[u8], Bytes, u64) {
+    |path, value, expire_ms| values.push((path.to_vec(), value, expire_ms))
 }

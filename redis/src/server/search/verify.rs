@@ -3,14 +3,13 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
-use neokv_commands::command::documents::Stored;
 use neokv_encoding::key::{UserKey, prefix_end};
 use neokv_encoding::search::{BACKLOG, QUEUE, Queue};
 use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
 use neokv_engine::Engine;
 use neokv_search::{Cache, Index, Result, Rows};
 
-use super::source::{IndexRows, Keys, MAX_DOCUMENT_BYTES};
+use super::source::{IndexRows, Keys};
 use crate::catalog::indexes::is_of_this_version;
 
 /// The most problems that are listed.
@@ -59,7 +58,7 @@ fn check(engine: &Engine, unapplied: &[SlotRange], report: &mut IndexReport) -> 
             has_skipped.update(|before| before || is_pending);
             is_pending
         };
-        let documents = Keys(Stored { read: engine, namespace, max_bytes: MAX_DOCUMENT_BYTES });
+        let documents = Keys::for_index(engine, namespace);
         index.verify((&rows, &documents), &is_pending, &mut |problem| {
             if report.problems.len() < MAX_PROBLEMS {
                 report

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use neokv_commands::command::documents::Stored;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::search::backlog_key;
@@ -199,6 +200,25 @@ async fn a_stalled_indexer_delays_a_write_but_does_not_refuse_it() {
     assert_eq!([5, 5, 1].map(|keys| indexes.admit(0, keys)), [true, true, false]);
     drop(stalled);
     client.check(&[(COUNT, "[10]")]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_a_hash_beyond_the_limit_the_longest_lived_fields_are_read() {
+    let (node, port, _dir) = standalone(1, PATIENT).await;
+    let writes = [
+        ("HSET h soon 1111 late 2222 never 3333", "3"),
+        ("HEXPIRE h 10000 FIELDS 1 soon", "[1]"),
+        ("HEXPIRE h 20000 FIELDS 1 late", "[1]"),
+    ];
+    Client::connect(port).await.check(&writes).await;
+    for (max_bytes, expected) in [(3, "never"), (4, "never late"), (8, "never late soon")] {
+        let stored = Stored { read: &node.context().engine, namespace: 0, max_bytes };
+        let mut names = Vec::new();
+        let visit = &mut |name: &[u8], _, _| names.push(String::from_utf8(name.into()).unwrap());
+        stored.read_longest_lived(b"h", &["soon", "none", "late", "never"], visit).unwrap();
+        assert_eq!(names.join(" "), expected);
+    }
     node.stop().await;
 }
 
