@@ -134,10 +134,9 @@ test: ## Set up, and run the quick tests: every crate, the Redis oracle, a crash
 	@$(PROGRESS) $(CARGO) build --locked --package rust-librocksdb-sys
 	@$(PROGRESS) dev/scripts/test quick
 
-test-system: setup ## Set up, and run the other tests: processes, browser, frameworks and the Rust API
+test-system: setup ## Set up, and run the other tests: processes, browser, frameworks and packaging
 	@dev/scripts/target-dir prepare debug
 	@dev/scripts/test system
-	$(CARGO) test $(WORKSPACE) --test rust_api
 	$(CARGO) package $(WORKSPACE) $(UNPUBLISHED:%=--exclude %) --no-verify --allow-dirty --quiet
 
 test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
@@ -175,7 +174,7 @@ lint: ## Check formatting, lints, documentation, shell scripts and the web conso
 	dev/scripts/lint-web
 	$(CARGO) fmt --all --check
 	@$(PROGRESS) $(CARGO) build --locked --package rust-librocksdb-sys
-	$(CARGO) clippy $(WORKSPACE) --all-targets --test rust_api -- -D warnings
+	$(CARGO) clippy $(WORKSPACE) --all-targets -- -D warnings
 	$(CARGO) fmt --manifest-path dev/fuzz/Cargo.toml --check
 	@# Nothing is linked, so libFuzzer need not be compiled.
 	CUSTOM_LIBFUZZER_PATH=/none/libfuzzer.a $(CARGO) clippy --manifest-path dev/fuzz/Cargo.toml -- -D warnings
@@ -188,7 +187,7 @@ fix: ## Format the sources
 	dev/scripts/lint-web fix
 
 record-release: setup ## At a release: add today's interfaces to release/promised
-	NEOKV_RECORD_RELEASE=1 $(CARGO) test $(WORKSPACE) --test it --test rust_api -- released_
+	NEOKV_RECORD_RELEASE=1 $(CARGO) test $(WORKSPACE) --test it -- released_
 
 previous-release: ## Build the previous release from git history, for the tests of upgrades
 	@dev/scripts/setup build

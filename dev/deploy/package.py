@@ -195,7 +195,7 @@ def roll_back_and_upgrade_the_cluster(it: Cluster) -> None:
     for machine in it.machines:
         upgrade(machine)
     restart_each(it, "neometa", "neostore")
-    it.first.until("neoctl meta level 8 -w --yes")
+    it.first.until("neoctl meta level 9 -w --yes")
     it.client.check(errors=False)
 
 

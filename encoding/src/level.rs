@@ -19,12 +19,13 @@
 //! | 7 | commands of Redis 8, random counters in the journal, and stopping a namespace's writes |
 //! | | the backlog of followers, partitioned files of write-behind, and commands across Regions |
 //! | 8 | packed collections, Region locks, and search indexes |
+//! | 9 | uniform draws of SPOP |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
 
 /// The highest level that this release supports.
-pub const MAX: u32 = 8;
+pub const MAX: u32 = 9;
 
 /// From this level on, the clock of a Region can be rewound ([`crate::hlc`]).
 pub const CLOCK_REWIND: u32 = 3;
@@ -141,6 +142,9 @@ pub const REGION_LOCKS: u32 = 8;
 /// From this level on, every store follows the search indexes of the catalog.
 #[doc(hidden)]
 pub const SEARCH: u32 = 8;
+
+/// From this level on, SPOP draws every member of a large set with the same probability.
+pub const UNIFORM_DRAWS: u32 = 9;
 
 /// What `--version` prints after a program's name.
 #[doc(hidden)]

@@ -94,10 +94,10 @@ fn the_identity_record_is_written_once_and_compared() {
     let engine = open(dir.path());
     let expected = Identity { format_version: 2, cluster_id: 7, store_id: 3 };
     assert_eq!(identity::read(&engine).unwrap(), Some(expected));
-    put(&engine, Family::Default, IDENTITY, &Identity { format_version: 9, ..expected }.encode());
+    put(&engine, Family::Default, IDENTITY, &Identity { format_version: 99, ..expected }.encode());
     drop(engine);
     let error = Engine::open(dir.path(), &options()).unwrap_err();
-    assert!(matches!(error, EngineError::FormatVersion { found: 9, supported: 8, .. }), "{error}");
+    assert!(matches!(error, EngineError::FormatVersion { found: 99, supported: 9, .. }), "{error}");
 }
 
 #[test]

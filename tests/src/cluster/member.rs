@@ -13,7 +13,7 @@ use super::sandbox;
 use crate::process::{Server, built_binary};
 
 /// Where `dev/scripts/previous-release` puts its programs, below the home directory.
-const PREVIOUS: &str = ".cache/neokv/releases/1deadd4";
+const PREVIOUS: &str = ".cache/neokv/releases/8b3cbfa";
 
 /// Overrides [`PREVIOUS`].
 static CHOSEN_PREVIOUS: OnceLock<PathBuf> = OnceLock::new();
@@ -57,7 +57,7 @@ pub enum Release {
 
 impl Release {
     /// The highest format level of the previous release.
-    pub const PREVIOUS_LEVEL: u32 = 7;
+    pub const PREVIOUS_LEVEL: u32 = 8;
 
     /// The folder with the programs of the previous release, if `make previous-release` has run.
     pub fn previous_folder() -> Option<PathBuf> {

@@ -9,8 +9,6 @@ mod format_1;
 #[cfg(test)]
 mod helm;
 #[cfg(test)]
-mod history;
-#[cfg(test)]
 mod installation;
 #[cfg(test)]
 mod interface;

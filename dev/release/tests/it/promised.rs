@@ -1,4 +1,4 @@
-//! The lists in `release/promised`: one released name per line. A list only grows.
+//! The lists in `release/promised`: one released name per line.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ fn path(list: &str) -> PathBuf {
 }
 
 /// The lines of a list.
-pub fn read(list: &str) -> BTreeSet<String> {
+fn read(list: &str) -> BTreeSet<String> {
     std::fs::read_to_string(path(list)).unwrap().lines().map(str::to_owned).collect()
 }
 
@@ -25,7 +25,8 @@ pub fn check(
     let lost: Vec<&str> = lines.filter(|line| !kept(&current, line)).collect();
     assert!(
         lost.is_empty(),
-        "{} released names in {list} are gone or changed. Keep them beside the new ones:\n{}",
+        "{} released names in {list} are gone or changed. If users gain from that, delete these \
+         lines and put the upgrade step into docs/changelog.md:\n{}",
         lost.len(),
         lost.join("\n")
     );

@@ -179,6 +179,23 @@ fn an_archive_of_format_7_restores_whole() {
 }
 
 #[test]
+fn a_standalone_directory_of_format_8_opens_whole() {
+    if sandbox::test("stored_data::a_standalone_directory_of_format_8_opens_whole") {
+        check_with_journal("format-8-8b3cbfa-standalone");
+    }
+}
+
+#[test]
+fn a_backup_of_format_8_restores_whole() {
+    check_backup("format-8-8b3cbfa-backup");
+}
+
+#[test]
+fn an_archive_of_format_8_restores_whole() {
+    check_restore("format-8-8b3cbfa-archive", &["archive", "--to", "latest"]);
+}
+
+#[test]
 fn collections_of_format_7_stay_in_rows_and_only_level_8_packs_new_ones() {
     let (dir, expected) = unpack("format-7-1deadd4-standalone");
     let (data, keys) = (dir.path().join("data"), expected["keys"].as_object().unwrap());
@@ -229,8 +246,8 @@ fn check_with_journal(sample: &str) {
 
 /// Starts a server at a date when the journals of the samples are not yet trimmed.
 fn start_within_retention(program: PathBuf, words: &[&str], data: &Path) -> Server {
-    /// 2027-01-04, in milliseconds since 1970: after the newest sample was written.
-    const DATE_MS: i64 = 1_799_020_800_000;
+    /// 2027-01-06, in milliseconds since 1970: after the newest sample was written.
+    const DATE_MS: i64 = 1_799_193_600_000;
     static MACHINE: LazyLock<Machine> = LazyLock::new(|| {
         let now_ms = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
         Machine::new("samples").inspect(|it| it.set_clock(DATE_MS - now_ms).unwrap()).unwrap()
@@ -305,6 +322,13 @@ fn a_cluster_of_format_7_opens_whole() {
     }
 }
 
+#[test]
+fn a_cluster_of_format_8_opens_whole() {
+    if sandbox::test("stored_data::a_cluster_of_format_8_opens_whole") {
+        check_cluster("format-8-8b3cbfa-cluster");
+    }
+}
+
 /// The directories name the ports that the cluster had, so it needs a network of its own.
 fn check_cluster(sample: &str) {
     let (dir, expected) = unpack(sample);
@@ -355,6 +379,7 @@ fn every_directory_of_a_released_cluster_is_consistent() {
         "format-5-0903af1-cluster",
         "format-6-d9b886b-cluster",
         "format-7-1deadd4-cluster",
+        "format-8-8b3cbfa-cluster",
     ] {
         let (dir, _) = unpack(sample);
         for server in ["meta-1", "store-1", "store-2", "store-3"] {

@@ -17,7 +17,7 @@ fn a_level_is_active_only_when_every_directory_has_it() {
         decide(&mut records, |draft| levels::raise(draft, to, obstacles))
     };
     assert!(raise(3, &["store 2 is old".into()]).unwrap_err().ends_with("store 2 is old"));
-    assert!(raise(9, &[]).unwrap_err().contains("up to 8"));
+    assert!(raise(99, &[]).unwrap_err().contains("up to 9"));
     raise(3, &[]).unwrap();
     assert!(raise(2, &[]).unwrap_err().contains("cannot be lowered"));
     for (lagging, active) in [(2, 2), (0, 3)] {

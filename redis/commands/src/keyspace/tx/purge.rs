@@ -28,8 +28,7 @@ pub(crate) enum Removed {
     Fields,
 }
 
-#[allow(clippy::elidable_lifetime_names, reason = "release/promised lists it by name")]
-impl<'a> Tx<'a> {
+impl Tx<'_> {
     /// Removes what has expired of `key`, if its row in `expire` has exactly the time `expire_ms`
     /// and that time has come: the record, or a bounded number of fields. Otherwise removes only
     /// the `expire` row of that time, unless the record still has it. True if a record was removed.
