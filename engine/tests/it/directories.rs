@@ -53,7 +53,7 @@ fn another_format_is_refused() {
     for result in [Engine::open(dir.path(), &options()), Engine::open_read_only(dir.path())] {
         let error = result.unwrap_err();
         assert!(
-            matches!(error, EngineError::FormatVersion { found: 99, supported: 8, .. }),
+            matches!(error, EngineError::FormatVersion { found: 99, supported: 9, .. }),
             "{error}"
         );
     }
