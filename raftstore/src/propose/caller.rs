@@ -1,10 +1,10 @@
 //! The caller of a proposal, and the results that it gets back.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use neokv_encoding::region::Descriptor;
-use tokio::time::Instant;
 
 use crate::attachments::Attachments;
 
@@ -13,28 +13,20 @@ use crate::attachments::Attachments;
 /// A client that times out closes its connection and sends the write again. If the first copy still
 /// waits in the queue, it must not take effect as well.
 #[derive(Debug, Clone, Default)]
-pub struct Caller(Arc<OnceLock<Instant>>, Attachments, Option<u32>);
+pub struct Caller(Arc<AtomicBool>, Attachments, Option<u32>);
 
 impl Caller {
-    /// How long a write may wait and still be proposed for a client that has left. A client may
-    /// also close its sending side right after its last command, and expect that to run.
+    /// How long a write may wait and still be proposed for a client that has left.
     pub const GRACE: Duration = Duration::from_secs(1);
 
-    /// The client has closed its connection, or the sending side of it.
+    /// The client has given up waiting for its replies, and may send its writes again.
     pub fn leave(&self) {
-        self.0.get_or_init(Instant::now);
+        self.0.store(true, Ordering::Relaxed);
     }
 
     /// Whether [`leave`](Self::leave) was called.
     pub fn has_left(&self) -> bool {
-        self.0.get().is_some()
-    }
-
-    /// Whether the client has closed its side right after it `sent` a write, as `nc` does. That is
-    /// too early for a timeout, so it will not send the write again.
-    #[doc(hidden)]
-    pub fn has_half_closed(&self, sent: Instant) -> bool {
-        self.0.get().is_some_and(|left| *left < sent + Caller::GRACE / 10)
+        self.0.load(Ordering::Relaxed)
     }
 
     /// Puts the writes of this clone under flow control, in the share of a tenant. They may then

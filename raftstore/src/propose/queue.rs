@@ -42,15 +42,13 @@ pub(super) struct AnswerSender<C, R> {
     sender: Option<oneshot::Sender<SubmissionResult<C, R>>>,
     /// The client, and when it submitted.
     pub(super) caller: Option<(Caller, Instant)>,
-    /// See [`Queue::keep_half_closed`].
-    is_kept: bool,
 }
 
 impl<C, R> AnswerSender<C, R> {
     /// An answer, and where its caller waits for it.
     pub(super) fn new() -> (AnswerSender<C, R>, oneshot::Receiver<SubmissionResult<C, R>>) {
         let (sender, receiver) = oneshot::channel();
-        (AnswerSender { sender: Some(sender), caller: None, is_kept: false }, receiver)
+        (AnswerSender { sender: Some(sender), caller: None }, receiver)
     }
 
     /// Tells the caller, unless that was done before or it does not wait. Whether the caller was
@@ -66,7 +64,7 @@ impl<C, R> AnswerSender<C, R> {
 
     /// Whether the client has left, and its write has waited too long to be proposed for it.
     pub(super) fn is_abandoned(&self) -> bool {
-        let caller = self.caller.as_ref().filter(|_| !self.is_kept);
+        let caller = self.caller.as_ref();
         caller.is_some_and(|(caller, since)| caller.has_left() && since.elapsed() >= Caller::GRACE)
     }
 }
@@ -278,15 +276,6 @@ impl<C, R> Queue<C, R> {
     #[cfg(test)]
     pub(super) fn capacity(&self) -> usize {
         self.waiting.capacity()
-    }
-
-    /// Keeps flow control from making writes count as abandoned whose client has only
-    /// [half closed](Caller::has_half_closed) its connection.
-    pub(super) fn keep_half_closed(&mut self) {
-        for answer in self.waiting.iter_mut().map(|it| &mut it.answer) {
-            let caller = answer.caller.as_ref();
-            answer.is_kept |= caller.is_some_and(|(it, since)| it.has_half_closed(*since));
-        }
     }
 
     /// Takes out what has waited too long.

@@ -144,6 +144,7 @@ impl Pipeline {
     async fn run_command(&mut self) -> Result<(), CloseReason> {
         self.exchange.link.commands += 1;
         self.exchange.session.begin_command();
+        self.exchange.link.expects_reply = self.exchange.session.replies == ReplyMode::On;
         if admission::is_outdated(&self.exchange.context, &self.exchange.session) {
             // What waits was sent by the old grant. Without one it would run in the open namespace.
             Box::pin(self.flush_pending()).await?;

@@ -24,7 +24,6 @@ impl<M: StateMachine> Proposer<M> {
     pub(super) fn shed_behind_window(&self) {
         let mut queue = self.queue.lock();
         if !queue.is_empty() && !self.window.is_open(queue.bytes()) && self.limit().is_some() {
-            queue.keep_half_closed();
             let shed = self.arbitrate(&mut queue, 0);
             drop(queue);
             self.refuse_shed(shed);
@@ -37,7 +36,6 @@ impl<M: StateMachine> Proposer<M> {
         let share = self.parts.flow.share(self.parts.region, limit, now);
         let (balance, needed, shed) = {
             let mut queue = self.queue.lock();
-            queue.keep_half_closed();
             let wanted = queue.bytes().min(self.limits.entry_bytes);
             let saved = credit.refill(now, share, wanted);
             let balance = if limit.rate == 0 { 0 } else { saved };

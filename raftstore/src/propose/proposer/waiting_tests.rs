@@ -296,20 +296,16 @@ async fn large_writes_survive_a_slow_command_and_a_stream_of_small_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_throttled_write_is_dropped_only_if_its_client_may_have_timed_out() {
+async fn a_throttled_write_is_dropped_only_if_its_client_has_left() {
     let (proposer, mut credit, began) = (proposer(), Credit::default(), Instant::now());
-    let [half_closed, timed_out] = [1, 2].map(|weight| {
+    let [_patient, timed_out] = [1, 2].map(|weight| {
         let caller = Caller::default().of_tenant(0);
         drop(proposer.submit(epoch(), vec![weight], Some(&caller)));
         caller
     });
-    for (caller, until) in [(half_closed, Caller::GRACE / 2), (timed_out, Caller::GRACE)] {
-        caller.leave();
-        // The proposer may get no core, or wait for its window.
-        tokio::time::advance(Caller::GRACE / 4).await;
-        while began.elapsed() <= until {
-            proposer.throttle(&mut credit, Limit { rate: 0, cause: Cause::WriteBehind }).await;
-        }
+    timed_out.leave();
+    while began.elapsed() <= Caller::GRACE {
+        proposer.throttle(&mut credit, Limit { rate: 0, cause: Cause::WriteBehind }).await;
     }
     assert_eq!(next_entry(&proposer, usize::MAX), [1]);
 }

@@ -5,7 +5,7 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -37,6 +37,10 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Ready when a socket is broken or its peer has closed its sending side. Tokio reports the end of
 /// the stream for `PRIORITY` as for `READABLE`, but not the commands that wait to be read.
 const CLOSED: Interest = Interest::ERROR.add(Interest::PRIORITY);
+
+/// A client that closes sooner than this after a command has not timed out. It has sent all that it
+/// has, as `nc` does, and expects that to run.
+pub(crate) const SHORTEST_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -73,8 +77,12 @@ pub(crate) struct Link {
     pub(crate) parser: Parser,
     pub(crate) input: BytesMut,
     pub(crate) output: Output,
-    /// Tells the proposers when the client has left.
+    /// Tells the proposers when the client has given up.
     pub(crate) caller: Caller,
+    /// Whether the client gets the reply to the running command. If not, it cannot time out.
+    pub(crate) expects_reply: bool,
+    /// Whether [`Link::note_close`] has run.
+    is_close_noted: AtomicBool,
     pub(crate) stats: ConnectionStats,
     /// When the last command ended, or the batch began.
     pub(crate) clock: Instant,
@@ -138,6 +146,8 @@ impl Link {
             input: BytesMut::new(),
             output: Output::default(),
             caller: Caller::default(),
+            expects_reply: true,
+            is_close_noted: AtomicBool::new(false),
             stats: ConnectionStats::default(),
             clock: Instant::now(),
             last_command: usize::MAX,
@@ -334,15 +344,16 @@ impl Link {
 
     /// Waits for `work`, but no longer than the connection lasts: CLIENT KILL ends the wait at
     /// once, and so does a connection that breaks; `work` is dropped then. A client that has closed
-    /// only its sending side may still want the reply, so the wait goes on; but its
-    /// [`Caller`] has left, because a client that has timed out looks the same.
+    /// only its sending side may still want the reply, so the wait goes on. So it does for a client
+    /// that expects no reply, whatever becomes of its socket.
     pub(crate) async fn while_open<T>(
         &self,
         work: impl Future<Output = T>,
     ) -> Result<T, CloseReason> {
         let mut work = pin!(work);
         let socket = self.stream.socket();
-        let interest = if self.caller.has_left() { Interest::ERROR } else { CLOSED };
+        let is_close_noted = self.is_close_noted.load(Ordering::Relaxed);
+        let interest = if is_close_noted { Interest::ERROR } else { CLOSED };
         let mut broken = pin!(socket.ready(interest));
         poll_fn(|cx| {
             // First, because most work is done at once.
@@ -352,10 +363,13 @@ impl Link {
             if self.client.poll_closing(cx.waker()) && self.client.is_killed() {
                 return Poll::Ready(Err(CloseReason::Killed));
             }
+            if !self.expects_reply {
+                return Poll::Pending;
+            }
             loop {
                 match ready!(broken.as_mut().poll(cx)) {
                     Ok(ready) if ready.is_error() => return Poll::Ready(Err(CloseReason::Closed)),
-                    Ok(_) => self.caller.leave(),
+                    Ok(_) => self.note_close(),
                     Err(error) => return Poll::Ready(Err(error.into())),
                 }
                 // The end of the stream stays ready forever.
@@ -363,6 +377,22 @@ impl Link {
             }
         })
         .await
+    }
+
+    /// Decides, once, whether the client has closed its side because it has timed out.
+    fn note_close(&self) {
+        let was_noted = self.is_close_noted.swap(true, Ordering::Relaxed);
+        if !was_noted && self.clock.elapsed() >= SHORTEST_TIMEOUT {
+            self.caller.leave();
+        }
+    }
+
+    /// Whether the client has closed while it waited for a reply. It may send its writes again.
+    pub(crate) fn has_given_up(&self) -> bool {
+        if self.expects_reply && self.has_closed() {
+            self.note_close();
+        }
+        self.caller.has_left()
     }
 
     /// Whether the client has closed its sending side, or the socket is broken.

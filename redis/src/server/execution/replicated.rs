@@ -72,7 +72,7 @@ pub(crate) async fn wait_for_followers(
         let waited = began.elapsed();
         let left = request.timeout.unwrap_or(Duration::MAX).saturating_sub(waited);
         let is_abandoned =
-            link.client.is_closing() || (link.caller.has_left() && waited >= Caller::GRACE);
+            link.client.is_closing() || (waited >= Caller::GRACE && link.has_closed());
         if least >= request.followers || !can_grow || left.is_zero() || is_abandoned {
             return Ok(request.reply(is_synced, least));
         }

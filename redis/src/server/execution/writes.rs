@@ -209,7 +209,7 @@ impl<'a> Rounds<'a> {
             groups.retain(|group| !group.commands.is_empty());
         }
         // After so long, a client that has left may have sent its writes again elsewhere.
-        let is_abandoned = began.elapsed() >= Caller::GRACE && writer.link.has_closed();
+        let is_abandoned = began.elapsed() >= Caller::GRACE && writer.link.has_given_up();
         if let Some(reply) = is_abandoned.then(abandoned).or(loaded.err().map(|it| it.reply())) {
             let places = groups.into_iter().flat_map(|group| group.places);
             places.for_each(|place| writes.answer(place, WriteAnswer::Rejected(reply.clone())));
@@ -246,8 +246,7 @@ fn refuse(writer: &Writer<'_>, writes: &mut WritesInOrder, refused: &Refused) {
 /// having waited as long.
 #[inline]
 fn note_if_left(writer: &mut Writer<'_>, began: Instant) {
-    let caller = &writer.link.caller;
-    if caller.has_left() && !caller.has_half_closed(began.into()) {
+    if writer.link.caller.has_left() {
         writer.routes.wait.came_back(began.elapsed());
     }
 }
@@ -257,7 +256,7 @@ fn note_if_left(writer: &mut Writer<'_>, began: Instant) {
 pub(crate) fn terms(writer: &Writer<'_>, spent: Duration) -> Result<Terms, Reply> {
     let timeout = writer.context.settings.config.write_timeout;
     // After so long, a client that has left may have sent its writes again elsewhere.
-    if writer.routes.wait.waited() >= Caller::GRACE && writer.link.has_closed() {
+    if writer.routes.wait.waited() >= Caller::GRACE && writer.link.has_given_up() {
         Err(abandoned())
     } else if spent >= timeout {
         Err(refusals::stalled())

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use neokv_resp::client::{Value, encode_command};
@@ -9,7 +10,7 @@ use neokv_tests::client::Connection;
 use neokv_tests::process::Server;
 
 use super::expect;
-use crate::support::{socket, text};
+use crate::support::{ask, socket, text, until};
 
 /// Everything until the server closes the connection.
 fn read_to_end(stream: &mut TcpStream) -> String {
@@ -111,6 +112,25 @@ fn commands_before_the_end_of_a_stream_are_answered() {
     stream.write_all(&bytes).unwrap();
     stream.shutdown(Shutdown::Write).unwrap();
     assert_eq!(read_to_end(&mut stream), replies);
+}
+
+#[test]
+fn a_client_that_does_not_wait_for_replies_keeps_its_writes_behind_a_slow_script() {
+    let server = Server::neokv(&[]).unwrap();
+    let mut slow = server.connect().unwrap();
+    let script = "local stop = os.clock() + 1.5 repeat until os.clock() > stop return 1";
+    slow.send(&["EVAL", script, "1", "k"]).unwrap();
+    std::thread::sleep(Duration::from_millis(100));
+    let mut silent = socket(server.port());
+    silent.write_all(b"CLIENT REPLY OFF\r\nSET silent 1\r\nSET silent 2\r\n").unwrap();
+    let mut hasty = socket(server.port());
+    hasty.write_all(b"SET hasty 1\r\nSET hasty 2\r\n").unwrap();
+    drop(hasty);
+    // Without replies, even a late close is no timeout.
+    std::thread::sleep(Duration::from_millis(300));
+    drop(silent);
+    assert_eq!(slow.receive().unwrap(), Value::Integer(1));
+    until("both clients' writes", || ask(&mut slow, "MGET silent hasty") == r#"["2" "2"]"#);
 }
 
 #[test]

@@ -18,6 +18,7 @@ use super::*;
 use crate::command::table;
 use crate::node::deployment::TopologySource;
 use crate::node::{Deployment, Node};
+use crate::server::connection::link::SHORTEST_TIMEOUT;
 use crate::server::pipeline::Pipeline;
 use crate::server::routing::{Access, Route};
 use crate::server::stream::Stream;
@@ -170,6 +171,7 @@ async fn a_client_that_closes_has_left_and_still_gets_its_replies() {
     theirs.write_all(b"PING").await.unwrap();
     assert_eq!(run(&mut connection, &[&incr]).await, ["1"]);
     assert!(!caller.has_left());
+    tokio::time::sleep(SHORTEST_TIMEOUT).await;
     theirs.shutdown().await.unwrap();
     let noticed = async {
         while !caller.has_left() {
@@ -212,8 +214,9 @@ async fn a_queued_write_is_dropped_when_its_client_has_gone() {
     }
     let (mut gone, theirs) = connect(&context).await;
     arrive(&mut gone, &[&format!("INCR {key}")]);
-    drop(theirs);
     let healing = async {
+        tokio::time::sleep(2 * SHORTEST_TIMEOUT).await;
+        drop(theirs);
         tokio::time::sleep(Caller::GRACE + Duration::from_millis(50)).await;
         stores.heal();
     };
