@@ -251,7 +251,7 @@ impl CliError {
             | CliError::Missing { hint, .. }
             | CliError::Transfer { hint, .. } => (*hint).into(),
             CliError::Replay { .. } => {
-                "omit --replay to read the stored rows, and check the log with neoctl raft log"
+                "use --offline to read the stored rows, and check the log with neoctl raft log"
                     .into()
             }
             CliError::Cluster { source, .. } => hint_of_cluster(source).into(),

@@ -212,6 +212,9 @@ fn answer(
         // It would tell stderr that stderr is closed, and panic.
         let _set_before = calls.log_internal_errors(false).with_writer(std::io::stderr).try_init();
     }
+    let args = &mut args.clone();
+    let shows_keys = matches!(action, Action::Get(_) | Action::DumpKey(_) | Action::Keys(_));
+    args.target.needs_log = shows_keys && !args.target.offline;
     match (action, args.watch) {
         (_, Some(pause)) => watch::repeat(args, action, pause, environment),
         (Action::Raft(Raft::Log(log)), _) if log.follow => {

@@ -57,12 +57,15 @@ pub struct Target {
         default_value = input::DEFAULT_DIR
     )]
     pub dir: PathBuf,
-    /// Read the files directly, even if a server is running on the directory
+    /// Read the stored rows without the log, even if a server is running on the directory
     #[arg(long, global = true, display_order = GLOBAL)]
     pub offline: bool,
     /// Replay the Raft log on a temporary copy, to show the state after a restart
     #[arg(long, global = true, display_order = GLOBAL)]
     pub replay: bool,
+    /// Whether the answer is the current value of keys, for which the stored rows may be too old
+    #[arg(skip)]
+    pub(crate) needs_log: bool,
     /// The live cluster
     #[command(flatten)]
     pub cluster: cluster::Options,
@@ -107,6 +110,11 @@ pub enum About {
     Slot(u16),
 }
 
+const NOT_ASKED: &str = "keys may be out of date: the server on this directory does not answer, \
+                         and its latest writes are only in its log";
+const UNDECIDED: &str = "keys may be out of date: only a quorum can tell whether the last entries \
+                         of this store's log are committed; ask the cluster with --meta";
+
 /// The stores that together have some slots.
 pub struct Keyspace {
     /// Who answers.
@@ -130,6 +138,7 @@ impl Target {
             dir,
             offline: false,
             replay: false,
+            needs_log: false,
             cluster,
             secret,
             carried,
@@ -340,10 +349,7 @@ impl Target {
     ) -> Result<(Source, Header), CliError> {
         let (mut source, replayed) = match self.session(about)? {
             Some(session) => (Source::online(&session, now_ms)?, None),
-            None if self.replay => {
-                replay::open(&self.dir, now_ms).map(|(source, entries)| (source, Some(entries)))?
-            }
-            None => (Source::open(&self.dir, now_ms)?, None),
+            None => self.open_files(about, now_ms)?,
         };
         if let (About::Slot(slot), true) = (about, checks_leader && self.asks_cluster()?) {
             leadership::check(&mut source, [slot])?;
@@ -355,6 +361,33 @@ impl Target {
         };
         let header = Header::Store(StoreHeader::new(&source, replayed).about(region));
         Ok((source, header))
+    }
+
+    /// Opens the directory. Also returns how many entries were applied, if it is a replayed copy.
+    ///
+    /// Acknowledged writes may be in the log alone, so the rows can have old values. An answer
+    /// about keys therefore replays the log unasked, and says so if it still may be old.
+    fn open_files(&self, about: About, now_ms: u64) -> Result<(Source, Option<u64>), CliError> {
+        if !self.replay {
+            let mut source = Source::open(&self.dir, now_ms)?;
+            if !self.needs_log || source.progress.values().all(|progress| progress.lag() == 0) {
+                return Ok((source, None));
+            }
+            if source.server.running {
+                source.problems.push(NOT_ASKED.into());
+                return Ok((source, None));
+            }
+        }
+        let (mut source, entries) = replay::open(&self.dir, now_ms)?;
+        let region = if let About::Slot(slot) = about { source.region_of(slot) } else { None };
+        let region = region.map(|region| region.id);
+        let mut behind = source.progress.iter().filter(|(_, progress)| progress.lag() > 0);
+        let is_behind = behind.any(|(id, _)| region.is_none_or(|region| region == *id));
+        // A replay that has failed has named its own problem.
+        if self.needs_log && is_behind && source.problems.is_empty() {
+            source.problems.push(UNDECIDED.into());
+        }
+        Ok((source, Some(entries)))
     }
 
     /// Opens one store, or in a cluster all that lead some of these slots. Slots whose leader gives

@@ -154,7 +154,7 @@ Examples:
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl --meta 10.0.0.1:8010 meta level
-  neoctl --meta 10.0.0.1:8010 meta level 8 --dry-run")]
+  neoctl --meta 10.0.0.1:8010 meta level 9 --dry-run")]
     Level {
         /// New format level
         #[arg(value_name = "LEVEL")]

@@ -41,15 +41,15 @@ pub fn dump_key(args: &args::DumpKey, user: UserKey, source: &Source) -> Result<
     Ok(Dump { dump, annotate: args.annotate, unapplied })
 }
 
-/// Answers the `dump-key` command. After `--replay`, the log has nothing more to add.
+/// Answers the `dump-key` command. A source that `has_log` gets no note about it.
 pub(super) fn answer(
     args: &args::DumpKey,
     user: UserKey,
-    is_replayed: bool,
+    has_log: bool,
     source: &Source,
 ) -> Result<Dump, CliError> {
     let mut dump = dump_key(args, user, source)?;
-    dump.unapplied.take_if(|_| is_replayed);
+    dump.unapplied.take_if(|_| has_log);
     Ok(dump)
 }
 

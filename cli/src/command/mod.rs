@@ -92,7 +92,8 @@ pub(crate) fn execute(
             // Standard input is read before the store is opened: it may take its time.
             let user = dump.user.read(environment)?;
             answer(args, About::Slot(user.slot), environment, |source| {
-                dump_key::answer(dump, user, args.target.replay, source)
+                let has_log = args.target.replay || args.target.needs_log;
+                dump_key::answer(dump, user, has_log, source)
             })
         }
         Action::Get(GetArgs { get, full }) => {

@@ -52,7 +52,12 @@ fn nothing_in_the_directory_changes() {
     let without_info_log = || files(&dir).into_iter().filter(|(name, _)| name != "LOG");
     let before: Vec<_> = without_info_log().collect();
     for words in READERS {
-        let expected = if words[0] == "--replay" { 3 } else { 0 };
+        let expected = match words[0] {
+            "--replay" => 3,
+            // The writer has entries that its rows lack.
+            "get" | "dump-key" | "keys" => 5,
+            _ => 0,
+        };
         assert_eq!(neoctl(&dir, words).0, expected, "beside the writer: {words:?}");
         assert_eq!(without_info_log().collect::<Vec<_>>(), before, "beside the writer: {words:?}");
     }
@@ -69,7 +74,10 @@ fn nothing_in_the_directory_changes() {
 fn the_header_tells_of_a_running_server() {
     let dir = tempfile::tempdir().unwrap();
     let engine = stores::small(dir.path());
-    let (exit, stdout, stderr) = neoctl(dir.path(), &["dump-key", "greeting"]);
+    // Nothing answers for this engine, and its rows are behind its log.
+    let (exit, stdout, _) = neoctl(dir.path(), &["get", "greeting"]);
+    assert!(exit == 5 && stdout.contains("keys may be out of date"), "{stdout}");
+    let (exit, stdout, stderr) = neoctl(dir.path(), &["--offline", "dump-key", "greeting"]);
     assert_eq!((exit, stderr.as_str()), (0, ""), "{stdout}");
     assert!(stdout.contains(&format!("server running, pid {}", std::process::id())), "{stdout}");
     drop(engine);

@@ -155,7 +155,7 @@ fn time_truncates_large_commands_and_values() {
 #[test]
 fn dump_key_points_to_replay_if_the_log_is_not_applied() {
     let dir = store(&[]);
-    let page = stdout(&dir, &["dump-key", "absent"]);
+    let page = stdout(&dir, &["--offline", "dump-key", "absent"]);
     assert!(page.contains("may be in 2 unapplied log entries; use --replay"), "{page}");
     assert!(!page.contains("Nothing is stored"), "{page}");
 }

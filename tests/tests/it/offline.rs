@@ -82,7 +82,8 @@ fn entries_that_are_not_in_the_rows_are_told_and_can_be_replayed() {
     assert_eq!(replayed["answer"]["regions"][0]["applied"]["index"].as_u64(), last);
     let replayed = dumps(&server, &["--replay"]);
     assert_eq!(listing(server.data()), before, "nothing in the directory was changed");
-    assert_ne!(dumps(&server, &[]), replayed);
+    assert_ne!(dumps(&server, &["--offline"]), replayed);
+    assert_eq!(dumps(&server, &[]), replayed, "keys include the log by default");
     // The next start reaches the very same rows, with the versions in them.
     server.restart().unwrap();
     server.terminate().unwrap();
@@ -90,6 +91,20 @@ fn entries_that_are_not_in_the_rows_are_told_and_can_be_replayed() {
     assert_eq!(lag(&rows), 0);
     assert!(replayed.len() > 5, "{replayed:?}");
     assert_eq!(dumps(&server, &[]), replayed);
+}
+
+#[test]
+fn get_prints_the_last_acknowledged_value_after_a_kill() {
+    let mut server = neokv(&[]);
+    ask(&mut server.connect().unwrap(), "SET k old");
+    server.terminate().unwrap();
+    server.restart().unwrap();
+    ask(&mut server.connect().unwrap(), "SET k new");
+    server.kill().unwrap();
+    let mut get = Command::new(built_binary("neoctl").unwrap());
+    let output = get.arg("--dir").arg(server.data()).args(["-o", "raw", "get", "k"]).output();
+    let output = output.unwrap();
+    assert_eq!((output.status.code(), output.stdout.trim_ascii()), (Some(0), &b"new"[..]));
 }
 
 /// The number of files with rows on their way into RocksDB.
@@ -140,7 +155,7 @@ fn half_of_a_write_is_told_with_the_next_step() {
         assert_eq!(exit, Some(0), "{store}");
         server.restart().unwrap();
     }
-    for words in [&["region", "list"][..], &["raft", "state"], &["keys", "list"]] {
+    for words in [&["region", "list"][..], &["raft", "state"], &["--offline", "keys", "list"]] {
         assert_eq!(neoctl(&server, words).0, Some(5), "{words:?}");
     }
     let (exit, replayed) = neoctl(&server, &["--replay", "store", "show"]);
@@ -184,7 +199,7 @@ fn get_prints_what_redis_cli_has_printed_and_all_rows_agree() {
     server.kill().unwrap();
     for (read, reply) in reads.iter().zip(replies) {
         let mut get = Command::new(built_binary("neoctl").unwrap());
-        get.args(["--replay", "-o", "raw", "get", read.split(' ').nth(1).unwrap()]);
+        get.args(["-o", "raw", "get", read.split(' ').nth(1).unwrap()]);
         assert!(
             !reply.is_empty() && printed(get.arg("--dir").arg(server.data())) == reply,
             "{read}"
