@@ -49,6 +49,18 @@ impl Connection {
         self.call(&line.split_whitespace().collect::<Vec<_>>())
     }
 
+    /// DBSIZE, or 0 on a replica. The sum over the stores of a cluster is its number of keys.
+    pub fn keys_as_master(&mut self) -> io::Result<i64> {
+        let info = self.words("INFO replication")?;
+        if info.as_text().is_some_and(|info| info.contains("role:slave")) {
+            return Ok(0);
+        }
+        match self.words("DBSIZE")? {
+            Value::Integer(keys) => Ok(keys),
+            other => Err(io::Error::other(format!("DBSIZE answered {other:?}"))),
+        }
+    }
+
     /// Adds a command to what [`Connection::flush`] sends.
     pub fn queue(&mut self, args: &[impl AsRef<[u8]>]) {
         encode_command(args, &mut self.output);

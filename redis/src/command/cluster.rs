@@ -8,15 +8,15 @@
 //! # Masters and replicas
 //!
 //! In Redis Cluster a node is either a master or a replica. Here a node leads some Regions and
-//! follows others, and clients must not take it for a mere replica. So every node is called a
-//! master, with the slots that it leads:
+//! follows others, and clients must not take it for a mere replica. So a node is called a master,
+//! with the slots that it leads, unless it only follows:
 //!
 //! | reply | shows |
 //! | --- | --- |
 //! | SLOTS | who leads which slots |
 //! | SLOTS, after READONLY or with one Region | each Region with its master and its replicas |
 //! | SHARDS | slots that have the same master and the same replicas, with both |
-//! | NODES | every node as a master, with the slots that it leads |
+//! | NODES | masters with the slots that they lead; a replica under the first node that it follows |
 //! | REPLICAS | the nodes that follow a Region which the named one leads |
 //!
 //! Clients find their way by SLOTS. Those that read from replicas say READONLY on each of their
@@ -121,7 +121,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Cluster;
                 tips: &["nondeterministic_output"],
                 help: &[
                     "NODES",
-                    "    Lists all nodes, one per line. Every node appears as a master:",
+                    "    Lists all nodes, one per line. One that only follows is a replica:",
                     "    <node-id> <address>@0 <flags> - 0 0 <epoch> <state> <slots it leads>",
                 ];
             "cluster|replicas", 3, session!(replicas), [Admin Stale], "5.0.0", "O(1)",
@@ -184,11 +184,14 @@ fn nodes(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
 }
 
 fn nodes_text(cluster: &ClusterView) -> String {
-    let line = |node: &NodeView| {
+    let line = |(at, node): (usize, &NodeView)| {
+        let followed = cluster.served.iter().find(|region| region.followers.contains(&at));
+        let master = followed.filter(|_| node.slots.is_empty());
+        let master = master.and_then(|region| cluster.nodes.get(region.leader));
         let ranges = node.slots.iter().map(|range| format!(" {range}"));
-        node_line(cluster, node, None) + &ranges.collect::<String>() + "\n"
+        node_line(cluster, node, master.map(|it| &*it.id)) + &ranges.collect::<String>() + "\n"
     };
-    cluster.nodes.iter().map(line).collect()
+    cluster.nodes.iter().enumerate().map(line).collect()
 }
 
 /// A node in the words of NODES, without its slots; as a replica, if a master is named. The port

@@ -12,7 +12,7 @@ use super::container::subcommand_help;
 use super::declare::{SessionCx, session, specs};
 use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::{CommandError, shown};
-use crate::peers::topology::{NodeInfo, Topology, split_address};
+use crate::peers::topology::{NodeInfo, Topology, replicated_by, split_address};
 use crate::state::host::Host;
 
 /// The commands of this file.
@@ -88,10 +88,13 @@ pub(crate) fn is_up(host: &dyn Host, node: &NodeInfo) -> bool {
 ///
 /// StackExchange.Redis writes to any store that calls itself a master there, whatever the sentinels
 /// say, and never to a replica. Behind a load balancer it therefore needs every store to be a
-/// master, so only stores with a Sentinel port are ever replicas.
+/// master, so only proxies with a Sentinel port are ever replicas.
 pub(crate) fn replica_of(host: &dyn Host) -> Option<(String, u16)> {
+    if !host.is_proxy() {
+        return cluster_master(host)?.address;
+    }
     let has_port = host.clients().sentinel_port.get().is_some();
-    if !has_port || !host.is_proxy() || host.settings().config.cluster_mode {
+    if !has_port || host.settings().config.cluster_mode {
         return None;
     }
     if is_cut_off(host) {
@@ -100,14 +103,25 @@ pub(crate) fn replica_of(host: &dyn Host) -> Option<(String, u16)> {
     leader(host.topology()).filter(|it| it.store != host.identity().store_id)?.address
 }
 
+/// The leader of the first Region that this store follows, if it leads none.
+fn cluster_master(host: &dyn Host) -> Option<NodeInfo> {
+    let regions = host.topology().regions();
+    let store = replicated_by(&regions, host.identity().store_id).first()?.leader?;
+    host.topology().nodes().into_iter().find(|node| node.store == store)
+}
+
 /// What Sentinel shows for a master that it does not know.
 fn unknown_address() -> (String, u16) {
     ("?".into(), 0)
 }
 
-/// The reply to ROLE on a proxy that knows another store to lead.
+/// The reply to ROLE on a proxy that knows another store to lead, or on a store that only follows.
 pub(super) fn follower_role(cx: &SessionCx<'_>, applied: u64) -> Option<Reply> {
-    let leader = leader(cx.host.topology()).filter(|it| cx.host.is_proxy() && !is_here(cx, it))?;
+    let leader = if cx.host.is_proxy() {
+        leader(cx.host.topology()).filter(|it| !is_here(cx, it))?
+    } else {
+        cluster_master(cx.host)?
+    };
     let (host, port) = leader.address?;
     Some(Reply::Array(vec![
         Reply::bulk("slave"),

@@ -70,6 +70,15 @@ pub struct RegionInfo {
     pub is_here: bool,
 }
 
+/// The Regions that a store follows, if it leads none. To clients it is then what Redis Cluster
+/// calls a replica. A store that leads anything is a master, whatever else it follows.
+pub(crate) fn replicated_by(regions: &[RegionInfo], store: u64) -> Vec<&RegionInfo> {
+    if regions.iter().any(|region| region.leader == Some(store)) {
+        return Vec::new();
+    }
+    regions.iter().filter(|region| region.followers.contains(&store)).collect()
+}
+
 /// One node, which has one store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeInfo {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 use neokv_encoding::slot::slot_of;
 use neokv_resp::client::Value;
@@ -42,7 +43,9 @@ pub(super) fn equal(
     let keys = integer(source.words("DBSIZE")?)?;
     // A store counts the Regions that it leads, so the sum is off while a leader changes.
     cluster.wait_until(&format!("the cluster has {} keys", keys + extra), || {
-        let sizes = cluster.running().into_iter().map(|it| integer(cluster.ask(it, "DBSIZE")?));
+        let sizes = cluster.running().into_iter().map(|it| {
+            Connection::open_at(cluster.address(it)?, Duration::from_secs(10))?.keys_as_master()
+        });
         Ok(sizes.sum::<io::Result<i64>>().is_ok_and(|sum| sum == keys + extra))
     })?;
     Ok(keys)

@@ -167,14 +167,16 @@ fn write_keys(cluster: &Cluster, proxy: usize) -> RedisResult<()> {
 }
 
 /// DBSIZE and SCAN cover the whole keyspace on the proxy. On another store they cover the slots
-/// that it leads.
+/// that it leads, or all if it only follows.
 fn stores_know_their_keys(cluster: &Cluster, proxy: usize) {
     for store in cluster.running() {
         until("the store counts and scans its keys", || {
             let led = own_slots(cluster, store);
+            let has_all =
+                store == proxy || ask(&mut connect(cluster, store), "ROLE").contains("slave");
             let is_led = |key: &String| led.iter().any(|it| it.contains(&slot_of(key.as_bytes())));
             let keys = (0..KEYS).map(|number| format!("key-{number}"));
-            let expected: BTreeSet<_> = keys.filter(|key| store == proxy || is_led(key)).collect();
+            let expected: BTreeSet<_> = keys.filter(|key| has_all || is_led(key)).collect();
             let mut client = client(cluster, store).unwrap();
             let found: RedisResult<BTreeSet<String>> = client.scan().and_then(Iterator::collect);
             let mut connection = connect(cluster, store);

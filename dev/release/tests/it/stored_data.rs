@@ -353,10 +353,7 @@ fn check_cluster(sample: &str) {
     let count = i64::try_from(expected["keys"].as_object().unwrap().len()).unwrap();
     // Each store counts the slots that it leads, and a leader may move between two of the calls.
     let sum = || {
-        let sizes = stores.iter().map(|store| match store.connect().unwrap().words("DBSIZE") {
-            Ok(Reply::Integer(keys)) => Some(keys),
-            _ => None,
-        });
+        let sizes = stores.iter().map(|store| store.connect().unwrap().keys_as_master().ok());
         sizes.sum::<Option<i64>>()
     };
     let is_right = (0..600).any(|_| {

@@ -74,6 +74,8 @@ pub(crate) async fn write_every(
         Some(locks) => writer.link.while_open(locks.unlock()).await?,
         None => true,
     };
+    // A node without any replica is an empty master, and the indexes are of other nodes' keys.
+    let has_flushed = !replies.is_empty();
     let topology = &*writer.context.topology;
     let unknown =
         |why: &str| write_refused(topology, 0, &ProposeError::Unknown { why: why.into() });
@@ -95,7 +97,7 @@ pub(crate) async fn write_every(
         ),
     };
     let has_indexes = call.command.is(Role::AllDatabases) || writer.session.database() == 0;
-    if has_indexes && !reply.is_error() {
+    if has_flushed && has_indexes && !reply.is_error() {
         let dropped =
             writer.link.while_open(search::drop_all(writer.context, writer.session)).await?;
         return Ok(Outcome::Reply(Ok(dropped.err().unwrap_or(reply))));
@@ -112,7 +114,7 @@ impl Task for Flush<'_> {
         let context = writer.context;
         let left = match left {
             Some(left) => left,
-            None => left.insert(scope::slots(context)?),
+            None => left.insert(scope::flushed_slots(context)?),
         };
         let regions = regions_of(context, left)?;
         let ranges = Vec::from_iter(regions.iter().map(|to| to.descriptor.slots));

@@ -34,6 +34,11 @@ pub(crate) fn not_served() -> NoRoute {
     NoRoute::Refused(Reply::error(NOT_SERVED))
 }
 
+/// A flush on a node that only follows.
+pub(crate) fn read_only() -> NoRoute {
+    NoRoute::Refused(Reply::error("READONLY You can't write against a read only replica."))
+}
+
 /// Nobody is known to lead the Region; that changes soon.
 pub(crate) fn no_leader() -> NoRoute {
     NoRoute::NotYet(Reply::error(NOT_SERVED))

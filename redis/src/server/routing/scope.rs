@@ -3,11 +3,14 @@
 //! Cluster clients send these to every master and combine the replies, so by default a node covers
 //! the slots that it leads. It covers the whole keyspace if its clients know of no cluster
 //! (`--proxy`), or if it is told to (`--whole-keyspace`).
+//!
+//! A node that only follows is a replica, as in Redis Cluster: it reads the slots that it follows,
+//! and refuses a flush.
 
 use neokv_encoding::slot::SlotRange;
 
-use super::refusals::{NoRoute, no_leader};
-use crate::peers::topology::RegionInfo;
+use super::refusals::{NoRoute, no_leader, read_only};
+use crate::peers::topology::{RegionInfo, replicated_by};
 use crate::server::Context;
 
 /// A set of slots: sorted ranges that neither overlap nor touch.
@@ -88,13 +91,36 @@ pub(crate) fn is_whole(context: &Context) -> bool {
     context.proxy || context.settings.config.whole_keyspace || context.store.config().stands_alone
 }
 
-/// The slots that a command without keys covers now.
+/// The slots that a read without keys covers now.
 ///
 /// # Errors
 /// [`NoRoute::NotYet`] while this node cannot tell whether it leads a slot. A FLUSHALL that is sent
 /// to every master must not succeed on all of them and skip a Region.
 pub(crate) fn slots(context: &Context) -> Result<SlotSet, NoRoute> {
-    if is_whole(context) { Ok(SlotSet::all()) } else { led_slots(&context.topology.regions()) }
+    if is_whole(context) {
+        return Ok(SlotSet::all());
+    }
+    let regions = context.topology.regions();
+    let led = led_slots(&regions)?;
+    Ok(if led.is_empty() { replicated_slots(context, &regions) } else { led })
+}
+
+/// The slots that a flush covers now.
+///
+/// # Errors
+/// Those of [`slots`], and the refusal of a replica.
+pub(crate) fn flushed_slots(context: &Context) -> Result<SlotSet, NoRoute> {
+    if is_whole(context) {
+        return Ok(SlotSet::all());
+    }
+    let regions = context.topology.regions();
+    let led = led_slots(&regions)?;
+    if replicated_slots(context, &regions).is_empty() { Ok(led) } else { Err(read_only()) }
+}
+
+/// The slots that this node follows, if it leads none.
+fn replicated_slots(context: &Context, regions: &[RegionInfo]) -> SlotSet {
+    replicated_by(regions, context.identity.store_id).iter().map(|region| region.slots).collect()
 }
 
 fn led_slots(regions: &[RegionInfo]) -> Result<SlotSet, NoRoute> {
@@ -112,9 +138,9 @@ fn led_slots(regions: &[RegionInfo]) -> Result<SlotSet, NoRoute> {
 /// The slots whose keys INFO counts in this store. Unlike [`slots`] it never fails: monitoring
 /// needs INFO most when Regions have no leader.
 pub(crate) fn counted_slots(context: &Context) -> SlotSet {
-    let is_whole = is_whole(context);
-    let regions = context.topology.regions().into_iter();
-    let counted = regions.filter(|region| region.is_here && (is_whole || region.is_led_here));
+    let regions = context.topology.regions();
+    let counts_all = is_whole(context) || !replicated_slots(context, &regions).is_empty();
+    let counted = regions.iter().filter(|it| it.is_here && (counts_all || it.is_led_here));
     counted.map(|region| region.slots).collect()
 }
 
