@@ -19,7 +19,7 @@
 //! | 7 | commands of Redis 8, random counters in the journal, and stopping a namespace's writes |
 //! | | the backlog of followers, partitioned files of write-behind, and commands across Regions |
 //! | 8 | packed collections, Region locks, and search indexes |
-//! | 9 | uniform draws of SPOP |
+//! | 9 | rank indexes of sets and hashes, and uniform random draws |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -143,7 +143,7 @@ pub const REGION_LOCKS: u32 = 8;
 #[doc(hidden)]
 pub const SEARCH: u32 = 8;
 
-/// From this level on, SPOP draws every member of a large set with the same probability.
+/// From this level on, sets and hashes may have rank indexes, and SPOP draws by rank.
 pub const UNIFORM_DRAWS: u32 = 9;
 
 /// What `--version` prints after a program's name.

@@ -11,11 +11,13 @@
 //! ```
 //!
 //! `flags` is 0x80 (times and sizes are 64 bits wide) plus the type, plus 0x40 for a string in
-//! chunks ([`crate::chunk`]), or 0x20 for a hash, set or sorted set with side rows
-//! ([`crate::side`]). `expire_ms` is 0 for a key that never expires. `version` is new whenever the
-//! key is created, and when most of it is deleted at once: its parts in `subkey` and `zset_score`
-//! carry it, so dropping this one record drops a million of them at once. `size` makes HLEN, LLEN,
-//! SCARD and ZCARD one look-up, and `length` STRLEN.
+//! chunks ([`crate::chunk`]). Side rows ([`crate::side`]) are marked too: 0x20 is the rank index of
+//! a set or sorted set, or the expiring fields of a hash, and 0x40 is the rank index of a hash.
+//!
+//! `expire_ms` is 0 for a key that never expires. `version` is new whenever the key is created, and
+//! when most of it is deleted at once: its parts in `subkey` and `zset_score` carry it, so dropping
+//! this one record drops a million of them at once. `size` makes HLEN, LLEN, SCARD and ZCARD one
+//! look-up, and `length` STRLEN.
 //!
 //! A JSON document has the records of a string, with its own type.
 //!
@@ -59,8 +61,11 @@ const WIDE: u8 = 0x80;
 /// Set in `flags` of a blob in chunks.
 const CHUNKED: u8 = 0x40;
 
-/// Set in `flags` of a collection with side rows.
+/// Set in `flags` of a set or sorted set with a rank index, and of a hash with expiring fields.
 const SIDE_ROWS: u8 = 0x20;
+
+/// Set in `flags` of a hash with a rank index. No hash is chunked, so that bit is free.
+const RANKED_HASH: u8 = CHUNKED;
 
 /// Set in `flags` of a collection whose elements are in its record.
 const PACKED: u8 = 0x10;
@@ -116,31 +121,44 @@ pub(crate) struct Form {
     pub(crate) kind: KeyType,
     /// The bytes of a blob are elsewhere.
     chunked: bool,
-    has_side_rows: bool,
+    is_ranked: bool,
+    has_expiring_fields: bool,
     is_packed: bool,
 }
 
 impl Form {
     #[inline]
     fn from_flags(flags: u8) -> Option<Form> {
-        let kind = KeyType::from_tag((flags ^ WIDE) & !(CHUNKED | SIDE_ROWS | PACKED))?;
-        let is_valid = match flags & (CHUNKED | SIDE_ROWS | PACKED) {
-            0 => true,
-            CHUNKED => kind.is_blob(),
-            SIDE_ROWS => matches!(kind, KeyType::Hash | KeyType::Set | KeyType::Zset),
-            PACKED => Packed::holds(kind),
-            _ => false,
+        let marks = flags & (CHUNKED | SIDE_ROWS | PACKED);
+        let kind = KeyType::from_tag(flags ^ WIDE ^ marks)?;
+        let plain = Form {
+            kind,
+            chunked: false,
+            is_ranked: false,
+            has_expiring_fields: false,
+            is_packed: false,
         };
-        let has = |flag: u8| flags & flag != 0;
-        let (chunked, has_side_rows, is_packed) = (has(CHUNKED), has(SIDE_ROWS), has(PACKED));
-        is_valid.then_some(Form { kind, chunked, has_side_rows, is_packed })
+        match (kind, marks) {
+            (_, 0) => Some(plain),
+            (_, PACKED) if Packed::holds(kind) => Some(Form { is_packed: true, ..plain }),
+            (_, CHUNKED) if kind.is_blob() => Some(Form { chunked: true, ..plain }),
+            (KeyType::Set | KeyType::Zset, SIDE_ROWS) => Some(Form { is_ranked: true, ..plain }),
+            (KeyType::Hash, _) if marks & PACKED == 0 => Some(Form {
+                is_ranked: marks & RANKED_HASH != 0,
+                has_expiring_fields: marks & SIDE_ROWS != 0,
+                ..plain
+            }),
+            _ => None,
+        }
     }
 }
 
 fn show_flags(flags: u64) -> String {
     match u8::try_from(flags).ok().and_then(Form::from_flags) {
         Some(Form { kind, chunked: true, .. }) => format!("chunked {}", kind.name()),
-        Some(Form { kind, has_side_rows: true, .. }) => format!("{} with side rows", kind.name()),
+        Some(form) if form.is_ranked || form.has_expiring_fields => {
+            format!("{} with side rows", form.kind.name())
+        }
         Some(Form { kind, is_packed: true, .. }) => format!("packed {}", kind.name()),
         Some(Form { kind, .. }) => kind.name().to_string(),
         None => format!("{flags:#04x}"),
@@ -272,6 +290,16 @@ impl Header {
         self.encode_with(0, 0)
     }
 
+    /// The flags that mark its side rows.
+    fn side_row_flags(&self) -> u8 {
+        let expiring = if self.field_expiry().count > 0 { SIDE_ROWS } else { 0 };
+        match self.kind {
+            _ if !self.is_ranked => expiring,
+            KeyType::Hash => expiring | RANKED_HASH,
+            _ => SIDE_ROWS,
+        }
+    }
+
     /// The same with further flags, and with room for this many more bytes.
     fn encode_with(&self, flags: u8, room: usize) -> Vec<u8> {
         let chunked = self.kind.is_blob();
@@ -280,13 +308,13 @@ impl Header {
             "a short string must be stored inline"
         );
         let mut out = Vec::with_capacity(41 + room);
-        let side_rows = if self.has_side_rows() { SIDE_ROWS } else { 0 };
+        let side_rows = self.side_row_flags();
         out.push(WIDE | self.kind.tag() | flags | side_rows | if chunked { CHUNKED } else { 0 });
         out.extend_from_slice(&self.expire_ms.to_be_bytes());
         out.extend_from_slice(&self.version.to_be_bytes());
         out.extend_from_slice(&self.size.to_be_bytes());
         match self.state {
-            RowState::Plain | RowState::Ranked => {}
+            RowState::Plain => {}
             RowState::Expiring(summary) => summary.write(&mut out),
             RowState::List { head: first, tail: second }
             | RowState::Stream(Id { ms: first, seq: second }) => {
@@ -319,7 +347,7 @@ fn encode_inline(kind: KeyType, expire_ms: u64, value: &[u8]) -> Vec<u8> {
 #[inline]
 pub fn decode_deadlines(bytes: &[u8]) -> std::result::Result<(KeyType, Deadlines), DecodeError> {
     let (form, expire_ms) = read_header(&mut Reader::new(bytes, layout::Off))?;
-    if form.has_side_rows && form.kind == KeyType::Hash {
+    if form.has_expiring_fields {
         return Ok((form.kind, KeyRecord::decode(bytes)?.deadlines()));
     }
     Ok((form.kind, Deadlines::of_key(expire_ms)))
@@ -332,7 +360,8 @@ pub(crate) fn read_header<T: Trace>(r: &mut Reader<'_, T>) -> Result<(Form, u64)
 
 #[inline]
 pub(crate) fn read<'a, T: Trace>(r: &mut Reader<'a, T>) -> Result<KeyRecord<&'a [u8]>> {
-    let (Form { kind, chunked, has_side_rows, is_packed }, expire_ms) = read_header(r)?;
+    let (form, expire_ms) = read_header(r)?;
+    let Form { kind, chunked, is_ranked, has_expiring_fields, is_packed } = form;
     if kind.is_blob() && !chunked {
         return Ok(KeyRecord::Inline { kind, expire_ms, value: r.rest(VALUE) });
     }
@@ -351,8 +380,7 @@ pub(crate) fn read<'a, T: Trace>(r: &mut Reader<'a, T>) -> Result<KeyRecord<&'a 
     let state = match kind {
         KeyType::List => RowState::List { head: r.u64(HEAD)?, tail: r.u64(TAIL)? },
         KeyType::Stream => RowState::Stream(Id { ms: r.u64(LAST_MS)?, seq: r.u64(LAST_SEQ)? }),
-        KeyType::Hash if has_side_rows => RowState::Expiring(Summary::read(r, size)?),
-        _ if has_side_rows => RowState::Ranked,
+        _ if has_expiring_fields => RowState::Expiring(Summary::read(r, size)?),
         _ => RowState::Plain,
     };
     // Every position between head and tail holds an element; if not, LRANGE would count what is
@@ -365,7 +393,7 @@ pub(crate) fn read<'a, T: Trace>(r: &mut Reader<'a, T>) -> Result<KeyRecord<&'a 
             why: "the tail position minus the head position must equal the number of elements",
         });
     }
-    let header = Header { kind, expire_ms, version, size, state };
+    let header = Header { kind, expire_ms, version, size, state, is_ranked };
     if is_packed {
         packed::read(r, header).map(KeyRecord::Packed)
     } else {

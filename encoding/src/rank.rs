@@ -1,8 +1,8 @@
-//! The rank index of a sorted set: a counted B+ tree in [side rows](crate::side).
+//! The rank index of a sorted set, a set or a hash: a counted B+ tree in [side rows](crate::side).
 //!
-//! A member's *position* is its encoded score followed by its name, which is the order of family
-//! `zset_score`. The index divides the members into *runs* of consecutive positions, and stores
-//! only where each run starts and how many members it has:
+//! A member's *position* is its name. In a sorted set its encoded score comes first, which is the
+//! order of family `zset_score`. The index divides the members into *runs* of consecutive
+//! positions, and stores only where each run starts and how many members it has:
 //!
 //! ```text
 //! root, height 1     │ 130 members, node 1 │ from "m": 9000 members, node 2 │
@@ -26,7 +26,9 @@ use bytes::Bytes;
 
 pub use self::check::{IndexRows, check};
 use crate::error::DecodeError;
+use crate::family::Family;
 use crate::layout::{self, Field, Reader, Result, Trace};
+use crate::metadata::KeyType;
 
 /// Bytes of a separator that are stored in its node. Long members thus never make a node large.
 pub const INLINE_BYTES: usize = 48;
@@ -49,6 +51,11 @@ const LENGTH: &Field =
 const SEPARATOR: &Field =
     &Field::new("separator", "where the entry starts; empty in the first entry of a node");
 const OVERFLOW: &Field = &Field::new("overflow", "id of the row with the rest of the separator");
+
+/// The family whose rows the index of this type counts. Their keys end in the positions.
+pub fn counted_family(kind: KeyType) -> Family {
+    if kind == KeyType::Zset { Family::ZsetScore } else { Family::Subkey }
+}
 
 /// The error for an index that contradicts itself or its set.
 pub const fn corrupt(why: &'static str) -> DecodeError {

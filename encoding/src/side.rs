@@ -6,7 +6,7 @@
 //! a tag:
 //!
 //! ```text
-//! 0            the root of a sorted set's rank index
+//! 0            the root of a rank index
 //! 1 · id 8     another node of that index
 //! 2 · id 8     the rest of a long separator in it
 //! 3 …, 4 …     the expiry of a hash field; see `field_expiry`
@@ -55,7 +55,7 @@ pub(crate) fn version_evidence(version: u64) -> i32 {
     evidence::hlc(owner(version))
 }
 
-/// A side row of a sorted set.
+/// A side row of a rank index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Subkey {

@@ -1,4 +1,4 @@
-//! The seeded bugs of packed collections, and of the row cache's filters of absent keys.
+//! The seeded bugs of packed collections, of rank indexes, and of the row cache's filters of absent keys.
 
 use crate::bugs::Bug;
 
@@ -23,6 +23,15 @@ pub const ROW_BUGS: &[Bug] = &[
             PACKING,
             "self.source.batch.put_moved(Family::ZsetScore, &self.scratch, Vec::new())",
             "()",
+        ]],
+    },
+    Bug {
+        name: "rows: the rank index of a set or hash still counts a removed member",
+        seeds: (400, "model"),
+        edits: &[[
+            "redis/commands/src/keyspace/tx/indexes.rs",
+            "(true, false) => self.count_row(c, Edit::Removed(subkey))?,",
+            "",
         ]],
     },
     Bug {

@@ -113,10 +113,9 @@ impl Collection {
 
     /// The released form of a header, if its type has one.
     pub fn of(header: &Header) -> Option<Collection> {
-        let Header { kind, expire_ms, version, size, state } = *header;
+        let Header { kind, expire_ms, version, size, state, is_ranked } = *header;
         let (head, tail) = match state {
-            RowState::Plain => (0, 0),
-            RowState::Ranked => (1, 0),
+            RowState::Plain => (u64::from(is_ranked && kind != KeyType::Hash), 0),
             RowState::Expiring(it) if it.last_ms == 0 => (it.first_ms, it.count),
             RowState::Expiring(it) => (it.first_ms, it.last_ms | IS_TIME),
             RowState::List { head, tail } => (head, tail),
@@ -133,12 +132,12 @@ impl Collection {
         let state = match (kind, head) {
             (DataType::List, _) => RowState::List { head, tail },
             (DataType::Stream, _) => RowState::Stream(Id::last_of(self)),
-            (DataType::String, _) | (_, 0) => RowState::Plain,
-            (DataType::Set | DataType::Zset, _) => RowState::Ranked,
+            (DataType::String | DataType::Set | DataType::Zset, _) | (_, 0) => RowState::Plain,
             (DataType::Hash, _) if tail & IS_TIME == 0 => expiring(tail, 0),
             (DataType::Hash, _) => expiring(size, tail & !IS_TIME),
         };
-        Header { kind: kind.key_type(), expire_ms, version, size, state }
+        let is_ranked = matches!(kind, DataType::Set | DataType::Zset) && head != 0;
+        Header { kind: kind.key_type(), expire_ms, version, size, state, is_ranked }
     }
 
     /// The record of family `metadata`.

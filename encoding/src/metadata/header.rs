@@ -19,14 +19,14 @@ pub struct Header {
     /// Number of elements; of a blob, its length in bytes.
     pub size: u64,
     pub(crate) state: RowState,
+    /// Side rows hold a rank index.
+    pub(crate) is_ranked: bool,
 }
 
 /// What only some types keep in their header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RowState {
     Plain,
-    /// Side rows hold a rank index.
-    Ranked,
     /// Side rows hold the times of these fields.
     Expiring(Summary),
     List {
@@ -46,7 +46,7 @@ impl Header {
             KeyType::Stream => RowState::Stream(Id::ZERO),
             _ => RowState::Plain,
         };
-        Header { kind, expire_ms: 0, version, size: 0, state }
+        Header { kind, expire_ms: 0, version, size: 0, state, is_ranked: false }
     }
 
     /// The same header with another size. A list needs [`Header::set_positions`].
@@ -103,19 +103,21 @@ impl Header {
     #[doc(hidden)]
     #[inline]
     pub fn has_side_rows(&self) -> bool {
-        matches!(self.state, RowState::Ranked | RowState::Expiring(_))
+        self.is_ranked || matches!(self.state, RowState::Expiring(_))
     }
 
-    /// The same header with or without a rank index. Only sets and sorted sets can have one.
-    #[doc(hidden)]
+    /// Whether side rows hold a [rank index](crate::rank).
+    #[inline]
+    pub fn has_rank_index(&self) -> bool {
+        self.is_ranked
+    }
+
+    /// The same header with or without a rank index. Only hashes, sets and sorted sets can have
+    /// one.
     #[must_use]
     pub fn with_rank_index(self, is_ranked: bool) -> Header {
-        let state = match self.kind {
-            KeyType::Set | KeyType::Zset if is_ranked => RowState::Ranked,
-            KeyType::Set | KeyType::Zset => RowState::Plain,
-            _ => self.state,
-        };
-        Header { state, ..self }
+        let may_be_ranked = matches!(self.kind, KeyType::Hash | KeyType::Set | KeyType::Zset);
+        Header { is_ranked: is_ranked && may_be_ranked, ..self }
     }
 
     /// What the record says about the expiring fields of a hash.

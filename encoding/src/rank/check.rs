@@ -6,7 +6,7 @@ use super::{Node, Root, Separator, Shape, corrupt};
 use crate::error::DecodeError;
 use crate::side::Subkey;
 
-/// The rows of one sorted set.
+/// The rows of one collection with a rank index.
 pub trait IndexRows {
     /// Why a row cannot be read, or the index is wrong.
     type Error: From<DecodeError>;

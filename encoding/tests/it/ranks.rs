@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
+use neokv_encoding::field_expiry::Summary;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
 use neokv_encoding::rank::{Entry, Node, Root, Separator, Shape};
@@ -18,11 +19,20 @@ fn row(subkey: Subkey) -> Vec<u8> {
 #[test]
 fn the_flag_in_the_record() {
     let plain = Header::new(KeyType::Zset, 7).with_size(3);
-    for (record, bytes) in [(plain, "85 #0 #7 #3"), (plain.with_rank_index(true), "a5 #0 #7 #3")] {
+    let hash = Header::new(KeyType::Hash, 7).with_size(3).with_rank_index(true);
+    let expiring = Summary { count: 1, first_ms: 9, last_ms: 0 };
+    for (record, bytes) in [
+        (plain, "85 #0 #7 #3"),
+        (plain.with_rank_index(true), "a5 #0 #7 #3"),
+        (Header::new(KeyType::Set, 7).with_size(3).with_rank_index(true), "a4 #0 #7 #3"),
+        (hash, "c2 #0 #7 #3"),
+        (hash.with_field_expiry(expiring), "e2 #0 #7 #3 #9 #1"),
+    ] {
         assert_eq!(record.encode(), golden(bytes));
         assert_eq!(KeyRecord::decode(&golden(bytes)), Ok(KeyRecord::Parts(record)));
     }
-    for refused in ["a1 #0", "a3 #0 #7 #0 #1 #1", "a8 #0 #7 #0 #1 #1"] {
+    for refused in ["a1 #0", "c4 #0 #7 #3", "d2 #0 #7 #3", "a3 #0 #7 #0 #1 #1", "a8 #0 #7 #0 #1 #1"]
+    {
         assert!(KeyRecord::decode(&golden(refused)).is_err(), "{refused}");
     }
 }

@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn an_answer_has_these_bytes_and_may_grow() {
-        let bytes = b"\x01\0\0\0\0\0\0\0\x09\0\0\0\x08\0\0\0\x02\x01\0\0\0\0\x01\x02";
+        let bytes = b"\x01\0\0\0\0\0\0\0\x09\0\0\0\x09\0\0\0\x02\x01\0\0\0\0\x01\x02";
         let shortage = Shortage::Critical;
         assert_eq!(answer_out(Bytes::new(), 9, 2, shortage, None), bytes[..]);
         let (now_ms, status) = answer_in([&bytes[..], b"more"].concat().into()).unwrap();

@@ -1,4 +1,4 @@
-//! The sorted sets that wait for a rank index.
+//! The collections that wait for a rank index.
 //!
 //! The queue is in memory only. If a request is lost or does not fit, the next slow query repeats
 //! it, and the build continues where the stored index ends.
@@ -19,7 +19,7 @@ const MAX_KEYS: usize = 256;
 /// Once the keys in the queue have this many bytes, no other is added.
 const MAX_BYTES: usize = 1 << 20;
 
-/// The keys of sorted sets, each once, in the order of their next build steps.
+/// The keys of collections, each once, in the order of their next build steps.
 #[derive(Default)]
 pub(crate) struct IndexQueue {
     keys: Mutex<VecDeque<UserKey>>,

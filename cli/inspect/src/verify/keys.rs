@@ -170,11 +170,17 @@ impl Checker<'_> {
         let stored = scan(self.source, Family::Subkey, range, &mut |_| {}, |_, _| {});
         let Some(stored) = self.problems.note(stored) else { return };
         self.counted.parts += stored;
-        let used = record.has_side_rows().then(|| match record.kind {
-            KeyType::Hash => fields::check(self.source, user, record),
-            _ => ranks::check(self.source, user, record.version),
-        });
-        match used.unwrap_or(Ok(0)) {
+        let count_used = || -> Result<u64, Box<dyn std::error::Error>> {
+            let mut used = 0;
+            if record.field_expiry().count > 0 {
+                used += fields::check(self.source, user, record)?;
+            }
+            if record.has_rank_index() {
+                used += ranks::check(self.source, user, record)?;
+            }
+            Ok(used)
+        };
+        match count_used() {
             Ok(used) if used == stored => {}
             Ok(used) => self.wrong(user, &format!("has {stored} side rows, but uses {used}")),
             Err(why) => self.wrong(user, &why.to_string()),

@@ -1,10 +1,11 @@
-//! The rank index of a sorted set against its score index.
+//! The rank index of a collection against its members.
 
 use std::error::Error;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
+use neokv_encoding::metadata::Header;
 use neokv_encoding::rank::{self, IndexRows};
 use neokv_encoding::side::{self, Subkey};
 use neokv_engine::{Direction, KeyRange};
@@ -12,13 +13,18 @@ use neokv_engine::{Direction, KeyRange};
 use crate::error::InspectError;
 use crate::source::Source;
 
-/// Checks the index of this version of a key. Returns the number of side rows that it consists of.
-pub(super) fn check(source: &Source, user: &UserKey, version: u64) -> Result<u64, Box<dyn Error>> {
+/// Checks the index of a key. Returns the number of side rows that it consists of.
+pub(super) fn check(
+    source: &Source,
+    user: &UserKey,
+    record: &Header,
+) -> Result<u64, Box<dyn Error>> {
+    let family = rank::counted_family(record.kind);
+    let version = record.version;
     let prefix = user.subkey_prefix(version);
-    let mut scores =
-        source.cursor(Family::ZsetScore, KeyRange::prefix(&prefix), Direction::Forward)?;
+    let mut members = source.cursor(family, KeyRange::prefix(&prefix), Direction::Forward)?;
     let next = || -> Result<_, InspectError> {
-        let row = scores.next().map_err(|error| source.failed(Family::ZsetScore, error))?;
+        let row = members.next().map_err(|error| source.failed(family, error))?;
         Ok(row.map(|(key, _)| key.get(prefix.len()..).unwrap_or_default().to_vec()))
     };
     rank::check(&mut Rows { source, user, version, next })

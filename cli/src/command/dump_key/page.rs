@@ -153,10 +153,16 @@ fn meaning(group: &RowGroup, dump: &KeyRows) -> &'static str {
         (Role::Shadowed, _) => "legacy-format row, superseded by the metadata record",
         (Role::Stale, _) => "stale expiry index entry, removed in the background",
         (Role::Damaged, _) => "corrupt keys",
-        _ if group.is_side() && dump.kind == Some(KeyType::Hash) => {
+        _ if group.is_side() && !group.rows.iter().any(is_of_rank_index) => {
             "field expiry: each time by its field, and the fields by their times"
         }
-        _ if group.is_side() => "rank index: counts of members, used by ZRANK and ZCOUNT",
+        _ if group.is_side() && !group.rows.iter().all(is_of_rank_index) => {
+            "rank index, used by HRANDFIELD; then field expiry"
+        }
+        _ if group.is_side() && dump.kind == Some(KeyType::Zset) => {
+            "rank index: counts of members, used by ZRANK and ZCOUNT"
+        }
+        _ if group.is_side() => "rank index: counts of members, used by random draws",
         (Role::Live, Family::Metadata) if dump.packed().is_some() => "type, expiry and elements",
         (Role::Live, Family::Metadata) => "type and expiry",
         (Role::Live, Family::Expire) => match group.transaction_row() {
@@ -182,7 +188,7 @@ fn meaning(group: &RowGroup, dump: &KeyRows) -> &'static str {
 
 /// All rows of a group, a line each.
 fn list(group: &RowGroup, dump: &KeyRows) -> Table {
-    if group.is_side() && dump.kind == Some(KeyType::Hash) {
+    if group.is_side() && !group.rows.iter().any(is_of_rank_index) {
         let rows = group.rows.iter().map(|row| table::Row::new(expiry_cells(row))).collect();
         return Table { titles: vec!["by", "field", "expires"], rows, overflow: Overflow::Cut };
     }
@@ -212,6 +218,10 @@ fn list(group: &RowGroup, dump: &KeyRows) -> Table {
     Table { titles, rows, overflow: Overflow::Cut }
 }
 
+fn is_of_rank_index(row: &KeyRow) -> bool {
+    SubkeyKey::decode(&row.key).is_ok_and(|key| side::Subkey::decode(&key.subkey).is_ok())
+}
+
 fn expiry_cells(row: &KeyRow) -> Vec<String> {
     let subkey = SubkeyKey::decode(&row.key).map(|key| key.subkey).unwrap_or_default();
     let (by, field, time) = match field_expiry::Row::decode(&subkey) {
@@ -232,7 +242,8 @@ fn side_cells(row: &KeyRow) -> Vec<String> {
         _ => None,
     };
     vec![
-        subkey.map_or_else(|_| quoted(&row.key), |subkey| subkey.to_string()),
+        // The expiring fields of a hash follow its rank index.
+        subkey.map_or_else(|_| format!("by {}", expiry_cells(row).join(" ")), |it| it.to_string()),
         node.map(|node| node.members().to_string()).unwrap_or_default(),
         row.value.len().to_string(),
     ]

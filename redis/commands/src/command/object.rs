@@ -26,6 +26,7 @@ const VARIES: &[&str] = &["nondeterministic_output"];
 const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access frequency not \
                             tracked. Please note that when switching between policies at runtime \
                             LRU and LFU data will take some time to adjust.";
+const NO_IDLE_TIME: &str = "ERR idle time is not tracked";
 
 const NO_SERVER: &str = "ERR MEMORY DOCTOR needs a server";
 
@@ -44,11 +45,11 @@ const OBJECT: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
         tips: VARIES,
         help: &["FREQ <key>", "    Fail if the key exists: accesses are not counted."];
     "object|idletime", 3, Read(idletime, Latest), [ReadOnly], "2.2.3", "O(1)",
-        "Answer 0 for a key that exists: access times are not tracked.",
+        "Fail for a key that exists: access times are not tracked.",
         keys: &[at(2, &[Ro])],
         arguments: &[KEY],
         tips: VARIES,
-        help: &["IDLETIME <key>", "    Answer 0 if the key exists: access times are not tracked."];
+        help: &["IDLETIME <key>", "    Fail if the key exists: access times are not tracked."];
     "object|refcount", 3, Read(refcount, Latest), [ReadOnly], "2.2.3", "O(1)",
         "Answer 1 for a key that exists: values are never shared.",
         keys: &[at(2, &[Ro])],
@@ -108,7 +109,10 @@ fn freq(view: &View<'_>, args: &Args) -> CommandResult {
 }
 
 fn idletime(view: &View<'_>, args: &Args) -> CommandResult {
-    Ok(if view.exists(args::get(args, 2)?)? { Reply::Integer(0) } else { Reply::Nil })
+    if view.exists(args::get(args, 2)?)? {
+        return Err(CommandError::custom(NO_IDLE_TIME));
+    }
+    Ok(Reply::Nil)
 }
 
 fn refcount(view: &View<'_>, args: &Args) -> CommandResult {
@@ -139,10 +143,8 @@ fn usage(view: &View<'_>, args: &Args) -> CommandResult {
             // A build fills runs to 75% and nodes to 50%.
             let per_node = Shape::DEFAULT.max_run() * Shape::DEFAULT.max_entries() as u64 * 3 / 8;
             let prefix = user.subkey_prefix(side::version_of(meta.version));
-            let rows = match meta.field_expiry().count {
-                0 => rows / per_node,
-                expiring => expiring.saturating_mul(2),
-            };
+            let nodes = if meta.has_rank_index() { rows / per_node } else { 0 };
+            let rows = meta.field_expiry().count.saturating_mul(2).saturating_add(nodes);
             let side_rows = estimate(view, Family::Subkey, &prefix, rows, samples)?;
             bytes = bytes.saturating_add(side_rows);
         }

@@ -52,7 +52,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
         +roles: &[AllDatabases];
 };
 
-fn dbsize(view: &View<'_>, _: &Args) -> CommandResult {
+/// DBSIZE of one Region.
+pub fn dbsize(view: &View<'_>, _: &Args) -> CommandResult {
     Ok(Reply::count(view.key_count()?))
 }
 

@@ -27,6 +27,7 @@ use neokv_resp::{Bulks, Reply, Shape};
 use super::declare::{Events, specs};
 use super::hash::remove_parts;
 use super::scan::page;
+use super::zset::index::Scanned;
 use super::{Args, CommandResult, CommandSpec};
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, Tx, View, sample};
@@ -162,18 +163,21 @@ fn smove_events(it: &mut Events<'_>) {
 }
 
 fn spop(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    match args {
-        [_, key] => pop_one(tx, key),
-        [_, key, count] => pop_many(tx, key, number::positive_count(count)?),
-        _ => Err(CommandError::Syntax),
-    }
+    let scanned = Scanned::default();
+    let popped = match args {
+        [_, key] => pop_one(tx, key, &scanned)?,
+        [_, key, count] => pop_many(tx, key, number::positive_count(count)?, &scanned)?,
+        _ => return Err(CommandError::Syntax),
+    };
+    scanned.build_for_draws(tx, super::args::get(args, 1)?)?;
+    Ok(popped)
 }
 
 /// SPOP without a count.
-fn pop_one(tx: &mut Tx<'_>, key: &Bytes) -> CommandResult {
+fn pop_one(tx: &mut Tx<'_>, key: &Bytes, scanned: &Scanned) -> CommandResult {
     let Some(mut set) = tx.open_existing(key, KeyType::Set)? else { return Ok(Reply::Nil) };
     let mut random = tx.random().clone();
-    let Some((member, _)) = sample::pick_one(&tx.view(), &set, &mut random)? else {
+    let Some((member, _)) = sample::pick_one(&scanned.view(tx), &set, &mut random)? else {
         return Ok(Reply::Nil);
     };
     remove_parts(tx, &mut set, std::slice::from_ref(&member))?;
@@ -182,7 +186,7 @@ fn pop_one(tx: &mut Tx<'_>, key: &Bytes) -> CommandResult {
 }
 
 /// SPOP with a count. Popping everything deletes the key and leaves its rows to compaction.
-fn pop_many(tx: &mut Tx<'_>, key: &Bytes, count: u64) -> CommandResult {
+fn pop_many(tx: &mut Tx<'_>, key: &Bytes, count: u64, scanned: &Scanned) -> CommandResult {
     let Some(mut set) = tx.open_existing(key, KeyType::Set)? else {
         return Ok(Reply::Set(Vec::new()));
     };
@@ -192,7 +196,7 @@ fn pop_many(tx: &mut Tx<'_>, key: &Bytes, count: u64) -> CommandResult {
         members
     } else {
         let mut random = tx.random().clone();
-        let chosen = sample::pick_distinct(&tx.view(), &set, count, &mut random)?;
+        let chosen = sample::pick_distinct(&scanned.view(tx), &set, count, &mut random)?;
         let chosen: Vec<Bytes> = chosen.into_iter().map(|(member, _)| member).collect();
         if tx.remove_by_rewrite(&mut set, &chosen)?.is_none() {
             // They have just been read, so nobody needs to look for them.

@@ -2,7 +2,7 @@
 //! memory, written back by [`super::Tx::store`].
 
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::{Header, KeyRecord, Packed};
+use neokv_encoding::metadata::{Header, KeyRecord, KeyType, Packed};
 use neokv_encoding::{DecodeError, side};
 
 use super::fields::Expiries;
@@ -55,6 +55,12 @@ impl OpenKey {
     /// Whether its elements were in its record when it was opened. It then has no rows.
     pub fn is_packed(&self) -> bool {
         self.packed.is_some()
+    }
+
+    /// Whether a rank index counts its subkeys. That of a sorted set counts the score index.
+    #[inline]
+    pub(crate) fn counts_subkeys(&self) -> bool {
+        self.meta.has_rank_index() && self.meta.kind != KeyType::Zset
     }
 
     /// Number of elements; of a string its length.

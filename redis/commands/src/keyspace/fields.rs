@@ -251,7 +251,9 @@ impl Tx<'_> {
         field: &[u8],
         expire_ms: u64,
     ) -> Result<(), CommandError> {
-        if !self.delete_packed(hash, field)? {
+        if hash.counts_subkeys() {
+            self.write_counted(hash, field, None)?;
+        } else if !self.delete_packed(hash, field)? {
             self.delete_row(Family::Subkey, &hash.row(field));
         }
         self.drop_field_expiry(hash, field, expire_ms)?;

@@ -10,17 +10,17 @@
 
 use bytes::Bytes;
 use neokv_encoding::DecodeError;
-use neokv_encoding::double;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::prefix_end;
 use neokv_encoding::metadata::PackedScan;
+use neokv_encoding::{double, rank};
 use neokv_engine::{Cursor, Direction, KeyRange};
 
 use super::{OpenKey, View};
 use crate::error::CommandError;
 
 /// A row of the score index ends inside its score.
-const NO_SCORE: DecodeError =
+pub(super) const NO_SCORE: DecodeError =
     DecodeError::Invalid { what: "score index", why: "the row is too short for its 8-byte score" };
 
 /// A subkey and its value.
@@ -126,6 +126,19 @@ impl<'a> Subkeys<'a> {
             rows.filter = Some(Box::new(filter));
         }
         Ok(rows)
+    }
+
+    /// Scans the rows that a rank index counts, from `start` to before `end`. They include expired
+    /// fields. The collection must not be packed.
+    pub(super) fn positions(
+        view: &View<'a>,
+        c: &OpenKey,
+        start: &[u8],
+        end: Option<&[u8]>,
+    ) -> Result<Subkeys<'a>, CommandError> {
+        let family = rank::counted_family(c.meta.kind);
+        let rows = Rows::stored(view, (family, c), (Some(start), end), Direction::Forward)?;
+        Ok(Subkeys { rows, filter: None })
     }
 
     /// Only brings the first rows into the cache.

@@ -1,5 +1,6 @@
-//! Ranks in O(log N): reading the rank index of a sorted set. [`neokv_encoding::rank`] has its
-//! format, and `edit` builds and maintains it.
+//! Ranks in O(log N): reading the rank index of a sorted set, a set or a hash. Sets and hashes
+//! have one only for [random draws](super::sample). [`neokv_encoding::rank`] has its format, and
+//! `edit` builds and maintains it.
 //!
 //! An index makes every write to its set cost more, so a set has none until a query scans more
 //! than [`LONG_SCAN`] rows only to count them. The query reports that to the [`RankDemand`] of its
@@ -17,8 +18,8 @@ use neokv_encoding::rank::{Entry, Node, Root, Separator, corrupt};
 use neokv_encoding::side::Subkey;
 use neokv_engine::Direction;
 
-pub(super) use self::edit::Editor;
-use super::{OpenKey, ScoreSpan, View};
+pub(super) use self::edit::{Edit, Editor};
+use super::{OpenKey, ScoreSpan, Subkeys, View};
 use crate::error::CommandError;
 
 /// Up to this many rows, a scan costs about as much as a request's way through the network.
@@ -27,7 +28,7 @@ pub(super) const LONG_SCAN: u64 = 256;
 const MISSING: DecodeError = corrupt("a row is missing");
 const MISCOUNTED: DecodeError = corrupt("a count does not match the members");
 
-/// Learns which sorted sets need a rank index.
+/// Learns which collections need a rank index.
 #[doc(hidden)]
 pub trait RankDemand: Sync {
     /// A query has scanned this many rows of the set under `key`, only to count them.
@@ -41,10 +42,10 @@ impl RankDemand for AtomicU64 {
     }
 }
 
-/// The rank index of one sorted set, for reading.
+/// The rank index of one collection, for reading.
 pub(crate) struct RankIndex<'a> {
     view: View<'a>,
-    zset: &'a OpenKey,
+    owner: &'a OpenKey,
     root: Root,
 }
 
@@ -58,20 +59,29 @@ struct Run {
     end: Option<Separator>,
 }
 
+/// The beginning of a run.
+pub(super) struct ScanStart {
+    pub(super) position: Vec<u8>,
+    /// The rank of the first member from that position on.
+    pub(super) rank: u64,
+}
+
 impl<'a> RankIndex<'a> {
     /// The index of a set, if it has one.
     pub(crate) fn open(
         view: View<'a>,
-        zset: &'a OpenKey,
+        owner: &'a OpenKey,
     ) -> Result<Option<RankIndex<'a>>, CommandError> {
-        if !zset.meta.has_side_rows() {
+        if !owner.meta.has_rank_index() {
             return Ok(None);
         }
-        let root = Root::decode(&row(view, zset, Subkey::RankRoot)?)?;
-        if root.node.members() != zset.size() {
+        let root = Root::decode(&row(view, owner, Subkey::RankRoot)?)?;
+        // The size of a hash that is open for reading leaves out its expired fields.
+        let size = owner.saved.filter(|_| owner.expiring_fields() > 0).unwrap_or(owner.meta).size;
+        if root.node.members() != size {
             return Err(MISCOUNTED.into());
         }
-        Ok(Some(RankIndex { view, zset, root }))
+        Ok(Some(RankIndex { view, owner, root }))
     }
 
     /// The most rows that a look-up scans.
@@ -80,23 +90,30 @@ impl<'a> RankIndex<'a> {
     }
 
     /// Whether the build has reached the last member.
+    #[cfg(test)]
     pub(crate) fn is_complete(&self) -> Result<bool, CommandError> {
-        Ok(self.run_of_rank(self.zset.size().saturating_sub(1))?.is_some())
+        Ok(self.is_built(&self.run_of_rank(self.owner.size().saturating_sub(1))?))
+    }
+
+    /// Whether a run is not the part that the build has still to reach.
+    fn is_built(&self, run: &Run) -> bool {
+        run.members <= self.max_run()
     }
 
     /// The number of members below a position, where `None` is above all. The result is `None` if
     /// the build has not got there.
     pub(crate) fn below(&self, position: Option<&[u8]>) -> Result<Option<u64>, CommandError> {
         let position = match position {
-            None => return Ok(Some(self.zset.size())),
+            None => return Ok(Some(self.owner.size())),
             Some([]) => return Ok(Some(0)),
             Some(position) => position,
         };
-        let run = self.descend(|node, _| find(self.view, self.zset, node, position))?;
-        let Some(run) = run else { return Ok(None) };
-        let start = whole(self.view, self.zset, &run.start)?;
-        let span = ScoreSpan { start, end: Some(position.to_vec()) };
-        let mut rows = self.view.by_score(self.zset, &span, Direction::Forward)?;
+        let run = self.descend(|node, _| find(self.view, self.owner, node, position))?;
+        if !self.is_built(&run) {
+            return Ok(None);
+        }
+        let start = whole(self.view, self.owner, &run.start)?;
+        let mut rows = Subkeys::positions(&self.view, self.owner, &start, Some(position))?;
         let mut below = run.before;
         while rows.next_ref()?.is_some() {
             below += 1;
@@ -106,7 +123,7 @@ impl<'a> RankIndex<'a> {
 
     /// Reads the nodes that lead to a position.
     pub(crate) fn read_path(&self, position: &[u8]) -> Result<(), CommandError> {
-        self.descend(|node, _| find(self.view, self.zset, node, position)).map(drop)
+        self.descend(|node, _| find(self.view, self.owner, node, position)).map(drop)
     }
 
     /// The number of members in a span; `None` if the build has not got there.
@@ -133,11 +150,14 @@ impl<'a> RankIndex<'a> {
             Direction::Reverse => edge.checked_sub(skip).and_then(|rank| rank.checked_sub(1)),
         };
         let nothing = || (ScoreSpan { start: Vec::new(), end: Some(Vec::new()) }, 0);
-        let Some(rank) = rank.filter(|rank| *rank < self.zset.size()) else {
+        let Some(rank) = rank.filter(|rank| *rank < self.owner.size()) else {
             return Ok(Some(nothing()));
         };
-        let Some(run) = self.run_of_rank(rank)? else { return Ok(None) };
-        let (offset, whole) = (rank - run.before, |it| whole(self.view, self.zset, it));
+        let run = self.run_of_rank(rank)?;
+        if !self.is_built(&run) {
+            return Ok(None);
+        }
+        let (offset, whole) = (rank - run.before, |it| whole(self.view, self.owner, it));
         let (start, end, skip) = match direction {
             Direction::Forward => (whole(&run.start)?, span.end.clone(), offset),
             Direction::Reverse => {
@@ -149,8 +169,14 @@ impl<'a> RankIndex<'a> {
         Ok(Some(if is_beyond { nothing() } else { (ScoreSpan { start, end }, skip) }))
     }
 
+    /// Where a scan for the member with this rank starts.
+    pub(super) fn start_of_scan(&self, rank: u64) -> Result<ScanStart, CommandError> {
+        let run = self.run_of_rank(rank)?;
+        Ok(ScanStart { position: whole(self.view, self.owner, &run.start)?, rank: run.before })
+    }
+
     /// The run that has the member with this rank.
-    fn run_of_rank(&self, rank: u64) -> Result<Option<Run>, CommandError> {
+    fn run_of_rank(&self, rank: u64) -> Result<Run, CommandError> {
         self.descend(|node, mut end| {
             let at = node.entries.iter().position(|entry| {
                 end = end.saturating_add(entry.members);
@@ -160,12 +186,12 @@ impl<'a> RankIndex<'a> {
         })
     }
 
-    /// Goes from the root to a run; `None` if that is the part that the build has not reached.
-    /// `choose` gets each node with the number of members before it, and picks an entry.
+    /// Goes from the root to a run. `choose` gets each node with the number of members before it,
+    /// and picks an entry.
     fn descend(
         &self,
         choose: impl Fn(&Node, u64) -> Result<usize, CommandError>,
-    ) -> Result<Option<Run>, CommandError> {
+    ) -> Result<Run, CommandError> {
         let mut run = Run { before: 0, members: 0, start: Separator::default(), end: None };
         let mut child = None;
         loop {
@@ -184,17 +210,17 @@ impl<'a> RankIndex<'a> {
                 run.end = Some(next.separator.clone());
             }
             if node.height == 0 {
-                return Ok((run.members <= self.max_run()).then_some(run));
+                return Ok(run);
             }
-            let bytes = row(self.view, self.zset, Subkey::RankNode(entry.child))?;
+            let bytes = row(self.view, self.owner, Subkey::RankNode(entry.child))?;
             child = Some(child_of(node.height, entry, &bytes)?);
         }
     }
 }
 
 /// A row of the index that must exist.
-fn row(view: View<'_>, zset: &OpenKey, subkey: Subkey) -> Result<Bytes, CommandError> {
-    Ok(view.side_row(zset, subkey)?.ok_or(MISSING)?)
+fn row(view: View<'_>, owner: &OpenKey, subkey: Subkey) -> Result<Bytes, CommandError> {
+    Ok(view.side_row(owner, subkey)?.ok_or(MISSING)?)
 }
 
 /// Decodes the child of an entry in a node of this height. The height must fall, so that a corrupt
@@ -208,15 +234,15 @@ fn child_of(height: u8, entry: &Entry, bytes: &Bytes) -> Result<Node, DecodeErro
 }
 
 /// All bytes of a separator.
-fn whole(view: View<'_>, zset: &OpenKey, of: &Separator) -> Result<Vec<u8>, CommandError> {
-    let rest = of.overflow.map(|id| row(view, zset, Subkey::RankOverflow(id))).transpose()?;
+fn whole(view: View<'_>, owner: &OpenKey, of: &Separator) -> Result<Vec<u8>, CommandError> {
+    let rest = of.overflow.map(|id| row(view, owner, Subkey::RankOverflow(id))).transpose()?;
     Ok([&of.inline[..], &rest.unwrap_or_default()].concat())
 }
 
 /// The entry of a node that a position belongs to: the last one that does not start above it.
 fn find(
     view: View<'_>,
-    zset: &OpenKey,
+    owner: &OpenKey,
     node: &Node,
     position: &[u8],
 ) -> Result<usize, CommandError> {
@@ -225,7 +251,7 @@ fn find(
         let middle = low.midpoint(high);
         let separator = &node.entries.get(middle).ok_or(MISSING)?.separator;
         let is_reached = match (separator.overflow, position.strip_prefix(&separator.inline[..])) {
-            (Some(id), Some(rest)) => *row(view, zset, Subkey::RankOverflow(id))? <= *rest,
+            (Some(id), Some(rest)) => *row(view, owner, Subkey::RankOverflow(id))? <= *rest,
             _ => *separator.inline <= *position,
         };
         if is_reached { low = middle } else { high = middle }

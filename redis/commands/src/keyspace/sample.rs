@@ -1,43 +1,33 @@
 //! Elements of a collection at random, without reading all of it.
 //!
-//! A collection is a run of sorted rows without numbers, so no row can be read by its index. There
-//! are three ways to choose random elements; the number wanted (`k`) and the size (`n`) decide
-//! which:
+//! Every element has the same chance. A collection is a run of sorted rows without numbers, so the
+//! row with a given rank has to be found. The number wanted (`k`) and the size (`n`) decide how:
 //!
-//! | when | way | distribution | cost |
-//! | --- | --- | --- | --- |
-//! | `n` ≤ 512, one element | draw an index, count from the nearer end | exact | ≤ 256 rows |
-//! | `k` ≥ `n` / 128, or `n` ≤ 512 | one pass over the rows | exact | `n` rows |
-//! | otherwise | `k` walks down the trie of the subkeys: [`walk`] | nearly uniform | 90 rows each |
+//! | when | way | cost |
+//! | --- | --- | --- |
+//! | `n` ≤ 512, one element | draw a rank, count from the nearer end | ≤ 256 rows |
+//! | `k` ≥ `n` / 128, or `n` ≤ 512 | one pass over the rows | `n` rows |
+//! | otherwise | draw `k` ranks, and find them by the rank index: [`by_rank`] | ≤ 64 rows each |
 //!
-//! **The remaining bias** is that of the walks. They learn the sizes of the branches on the way and
-//! correct what they know to be uneven, so the more of them a command makes, the less bias remains:
-//!
-//! * Hashes, UUIDs and numbers come out evenly, also numbers of all lengths (`user:1` to
-//!   `user:200000`).
-//! * A branch that holds far more than its share, but only some levels down, is not known to the
-//!   first walks: of a set with 1000 hexadecimal numbers and 19,000 members `zz:…`, a single draw
-//!   finds one of the latter in half of all cases, and a hundred draws at once find them in the
-//!   right proportion. Where there are hundreds of such places (`tenant:17:session:1` to `9999`,
-//!   for many tenants), elements of heavy branches come out down to a third as often as others.
-//! * A collection can be built so that a walk practically never meets some elements (`a`, `aa`,
-//!   `aaa` and so on, by the hundred thousand).
-//!
-//! Whoever needs exact uniformity asks for at least `n` / 128 elements at once.
+//! Below [`level::UNIFORM_DRAWS`], sets and hashes have no index. [Walks](walk) take its place
+//! there, which are only nearly uniform. Old log entries need them to remove the same members.
 //!
 //! Everything here depends on the rows and on the generator's state alone, so SPOP removes the same
 //! members on every replica: the generator is seeded by the log entry, and the floating-point steps
 //! are single IEEE operations.
 
+mod by_rank;
 mod trie;
 mod walk;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use neokv_encoding::level;
 use neokv_engine::Direction;
 use neokv_raftstore::SplitMix64;
 
+use self::by_rank::Finder;
 use self::walk::Walker;
 use super::{OpenKey, ReplyLimit, View};
 #[expect(deprecated, reason = "the released path")]
@@ -49,9 +39,9 @@ pub type Element = (Bytes, Bytes);
 
 /// Up to this size one element is found by counting rows.
 const COUNTABLE: u64 = 512;
-/// One walk costs at most about as much as reading this many rows in order; the first ones cost
-/// more. It decides which members SPOP removes.
-const WALK_COST: u64 = 128;
+/// One draw costs at most about as much as reading this many rows in order. It decides which
+/// members SPOP removes.
+const DRAW_COST: u64 = 128;
 /// When walks are to meet different elements, so many more repetitions than elements end them.
 const TOLERATED_REPEATS: usize = 64;
 /// The most bytes that elements drawn with repetition may add up to: a short command must not fill
@@ -69,11 +59,19 @@ pub fn pick_one(
     if from.size() <= COUNTABLE {
         return nth(view, from, random.below(from.size()));
     }
-    Walker::new(view, from)?.walk(random)
+    if needs_walks(view, from) {
+        return Walker::new(view, from)?.walk(random);
+    }
+    Finder::new(view, from)?.find(random.below(from.size()))
 }
 
-/// The elements that a count in a command asks for: up to `count` different ones, sorted by subkey,
-/// or, if `count` is negative, `-count` drawn one by one from all.
+/// Whether the format level is too low for draws by rank.
+fn needs_walks(view: &View<'_>, from: &OpenKey) -> bool {
+    view.level() < level::UNIFORM_DRAWS && !from.meta.has_rank_index()
+}
+
+/// The elements that a count in a command asks for: up to `count` different ones, or, if `count`
+/// is negative, `-count` drawn one by one from all.
 pub fn pick(
     view: &View<'_>,
     from: &OpenKey,
@@ -96,8 +94,22 @@ pub fn pick_distinct(
 ) -> Result<Vec<Element>, CommandError> {
     let count = count.min(from.size());
     let (mut chosen, mut limit) = (BTreeMap::new(), view.reply_limit());
-    if is_dense(from.size(), count) {
+    let by_rank = !needs_walks(view, from);
+    // Ranks take memory before any row confirms the stored size. A pass takes none.
+    if is_dense(from.size(), count) || by_rank && count > MAX_REPEATED {
         complete(view, from, count, &mut chosen, &mut limit, random)?;
+    } else if by_rank {
+        let mut ranks = BTreeSet::new();
+        // Few of the ranks are wanted, so few are drawn twice.
+        while count_of(ranks.len()) < count {
+            ranks.insert(random.below(from.size()));
+        }
+        let mut finder = Finder::new(view, from)?;
+        for rank in ranks {
+            let Some((subkey, value)) = finder.find(rank)? else { break };
+            limit.add(subkey.len() + value.len())?;
+            chosen.insert(subkey, value);
+        }
     } else {
         let mut walker = Walker::new(view, from)?;
         // Few walks meet an element for the second time, unless they are badly biased or there are
@@ -128,11 +140,14 @@ pub fn pick_repeated(
     if count > MAX_REPEATED {
         return Err(CommandError::OutOfRange);
     }
+    if is_dense(from.size(), count) {
+        return draw_ranks(Finder::scanning(view, from)?, from.size(), count, random);
+    }
+    if !needs_walks(view, from) {
+        return draw_ranks(Finder::new(view, from)?, from.size(), count, random);
+    }
     let mut drawn = Vec::new();
     let mut bytes = 0u64;
-    if is_dense(from.size(), count) {
-        return draw_indexes(view, from, count, random);
-    }
     let mut walker = Walker::new(view, from)?;
     for _ in 0..count {
         let Some(element) = walker.walk(random)? else { break };
@@ -142,9 +157,9 @@ pub fn pick_repeated(
     Ok(drawn)
 }
 
-/// Whether reading all of `size` rows costs no more than `count` walks.
+/// Whether reading all of `size` rows costs no more than `count` draws.
 fn is_dense(size: u64, count: u64) -> bool {
-    size <= COUNTABLE || count >= size.div_ceil(WALK_COST)
+    size <= COUNTABLE || count >= size.div_ceil(DRAW_COST)
 }
 
 /// Adds an element to the bytes drawn so far, and refuses when they become too many.
@@ -209,32 +224,27 @@ fn complete(
     Ok(())
 }
 
-/// Draws `count` indexes and collects their elements in one pass over the rows, then puts them back
-/// in the order of the draws.
-fn draw_indexes(
-    view: &View<'_>,
-    from: &OpenKey,
+/// Draws `count` ranks below `size` and finds their elements in ascending order, then puts them
+/// back in the order of the draws.
+fn draw_ranks(
+    mut finder: Finder<'_>,
+    size: u64,
     count: u64,
     random: &mut SplitMix64,
 ) -> Result<Vec<Element>, CommandError> {
-    if from.size() == 0 {
+    if size == 0 {
         return Ok(Vec::new());
     }
-    let mut draws: Vec<(u64, u64)> =
-        (0..count).map(|turn| (random.below(from.size()), turn)).collect();
+    let mut draws: Vec<(u64, u64)> = (0..count).map(|turn| (random.below(size), turn)).collect();
     draws.sort_unstable();
-    let mut rows = view.parts(from, Direction::Forward)?;
-    let (mut next, mut bytes, mut drawn) = (0u64, 0u64, Vec::<(u64, Element)>::new());
-    for (index, turn) in draws {
-        // An index that was drawn before is that of the row read last.
-        let element = if next == index + 1 {
+    let mut drawn = Vec::<(u64, Element)>::new();
+    let mut bytes = 0;
+    let mut previous = None;
+    for (rank, turn) in draws {
+        let element = if previous.replace(rank) == Some(rank) {
             drawn.last().map(|(_, element)| element.clone())
         } else {
-            while next < index && rows.next_ref()?.is_some() {
-                next += 1;
-            }
-            next += 1;
-            rows.next()?
+            finder.find(rank)?
         };
         let Some(element) = element else { break };
         charge(&mut bytes, &element)?;

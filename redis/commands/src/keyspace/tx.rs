@@ -6,7 +6,7 @@
 //! * a record that expires, or whose fields do, has exactly one row in family `expire`, with the
 //!   earliest such time; others have none. Only [`Tx::clear`] may leave rows without a record;
 //! * the number of keys of each slot is exactly the number of its records;
-//! * a rank index counts exactly the rows of its sorted set in family `zset_score`;
+//! * a rank index counts exactly the stored members of its collection;
 //! * a string of the older format is gone once its key has been written;
 //! * a command that writes too much fails when it does, and whatever it wrote is undone;
 //! * a collection or a string in chunks that replaces something else gets the version of this
@@ -84,7 +84,7 @@ pub struct Tx<'a> {
     full_at: u64,
     /// For building row keys without an allocation each.
     scratch: Vec<u8>,
-    /// Changes to a rank index, until its sorted set is saved.
+    /// Changes to a rank index, until its collection is saved.
     pub(super) ranks: Option<Box<Editor>>,
     /// Learns how it depends on its time.
     pub(crate) time_use: Option<&'a super::TimeUse>,
@@ -267,6 +267,10 @@ impl<'a> Tx<'a> {
         if self.put_packed(c, (subkey, value))? {
             return Ok(());
         }
+        if c.counts_subkeys() {
+            self.note_change(&c.key);
+            return self.write_counted(c, subkey, Some(value));
+        }
         self.put_owned_part(c, subkey, value.to_vec())
     }
 
@@ -298,6 +302,10 @@ impl<'a> Tx<'a> {
     pub fn delete_part(&mut self, c: &OpenKey, subkey: &[u8]) -> Result<(), CommandError> {
         if self.delete_packed(c, subkey)? {
             return Ok(());
+        }
+        if c.counts_subkeys() {
+            self.note_change(&c.key);
+            return self.write_counted(c, subkey, None);
         }
         self.build_row(c, None, subkey);
         self.mark();

@@ -183,7 +183,7 @@ impl<'a> View<'a> {
         View { time_use, ..self }
     }
 
-    /// The same view, which reports the sorted sets that need a rank index.
+    /// The same view, which reports the collections that need a rank index.
     #[doc(hidden)]
     #[must_use]
     #[inline]
@@ -204,10 +204,10 @@ impl<'a> View<'a> {
         View { lookups: None, ..self }
     }
 
-    /// Notes that a query has scanned this many rows of a sorted set only to count them.
-    pub(crate) fn note_counted(&self, zset: &OpenKey, rows: u64) {
+    /// Notes that a query has scanned this many rows of a collection only to count them.
+    pub(crate) fn note_counted(&self, c: &OpenKey, rows: u64) {
         if let Some(demand) = self.rank_demand.filter(|_| rows > LONG_SCAN) {
-            demand.report(&zset.key, rows);
+            demand.report(&c.key, rows);
         }
     }
 
@@ -331,14 +331,24 @@ impl<'a> View<'a> {
     /// The number of keys of the Region, including those that have expired but are not yet
     /// removed. Reads a row for each slot that has keys.
     pub fn key_count(&self) -> Result<u64, CommandError> {
+        self.count_by_slot(|_, _| {})
+    }
+
+    /// The same. It also calls `visit` with each slot that has keys, and their number.
+    pub(crate) fn count_by_slot(
+        &self,
+        mut visit: impl FnMut(u16, u64),
+    ) -> Result<u64, CommandError> {
         let (start, end) = key::slot_bounds(self.source.slots);
         let range = KeyRange::new(start, end);
         let mut rows = self.source.read.cursor(Family::SlotStats, range, Direction::Forward)?;
         let mut keys = 0;
         while let Some((row, value)) = rows.next()? {
-            let (_, namespace) = key::decode_slot_stats(row)?;
+            let (slot, namespace) = key::decode_slot_stats(row)?;
             if namespace == self.source.namespace {
-                keys = SlotStats::decode(value)?.keys.checked_add(keys).ok_or(TOO_MANY_KEYS)?;
+                let in_slot = SlotStats::decode(value)?.keys;
+                keys = in_slot.checked_add(keys).ok_or(TOO_MANY_KEYS)?;
+                visit(slot, in_slot);
             }
         }
         Ok(keys)

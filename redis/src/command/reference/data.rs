@@ -37,7 +37,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "object",
         "`ENCODING` names what Redis would choose by default for the current value, whatever its \
-         history. `REFCOUNT` is always 1 and `IDLETIME` always 0.",
+         history. `REFCOUNT` is always 1. `IDLETIME` and `FREQ` fail: accesses are not tracked.",
     ),
     (
         "memory",
@@ -46,11 +46,15 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "keys scan randomkey dbsize flushdb flushall",
-        "In a cluster, the command covers the slots that this store leads, or all slots with \
-         `--proxy` or `--whole-keyspace`. It fails with `CLUSTERDOWN` if a Region stays without a \
-         leader.",
+        "In a cluster, the command covers [the slots that this store \
+         leads](clients.md#commands-without-keys), or all slots with `--proxy` or \
+         `--whole-keyspace`. It fails with `CLUSTERDOWN` if a Region stays without a leader.",
     ),
-    ("randomkey", "With more than 64 keys, the random selection is not uniformly distributed."),
+    (
+        "randomkey",
+        "Reads the key count of every slot, and scans the slot that it draws. That takes long if \
+         very many keys share a hash tag.",
+    ),
     (
         "scan hscan sscan zscan",
         "Cursors have at most 14 digits (19 below format level 5) and refer to positions cached by \
@@ -202,8 +206,9 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "hrandfield spop srandmember zrandmember",
-        "Each element costs O(log N). With more than 512 elements the choice is only \
-         approximately uniform, and can be skewed when many names share a prefix.",
+        "Each element costs O(log N) once the key has a \
+         [rank index](book/hashes-sets.md#what-they-make-hard). The first draws from more than 512 \
+         elements start its build; until then they take linear time.",
     ),
     (
         "hrandfield srandmember zrandmember",

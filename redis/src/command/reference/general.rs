@@ -4,7 +4,8 @@
 pub(super) const GENERAL: &[(&str, &str)] = &[
     (
         "Multi-key commands",
-        "In a cluster, the keys of a command, transaction or script must [share a slot or a \
+        "Unless the stores are proxies outside cluster mode, the keys of a command, transaction or \
+         script in a cluster must [share a slot or a \
          Region](applications.md#keys-that-can-be-used-together).",
     ),
     (

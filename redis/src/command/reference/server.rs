@@ -56,7 +56,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "flushdb flushall",
         "Affects only the client's namespace. `ASYNC` and `SYNC` behave the same. A flush is \
-         atomic per Region; if only some Regions were flushed, the reply is `ERR outcome unknown`. \
+         atomic wherever any keys work together, and otherwise per Region. If only some Regions \
+         were flushed, the reply is `ERR outcome unknown`. \
          Transactions and scripts can flush [within limits](applications.md#databases).",
     ),
     (
@@ -77,8 +78,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "role info",
-        "Every node reports itself as a master without replicas, except that `ROLE` on a proxy \
-         [names the leader](clients.md#sentinel). With `--sentinel-port`, `INFO` does too.",
+        "A master lists no replicas. A store that only follows is a replica. On a proxy, `ROLE` \
+         [names the leader](clients.md#sentinel), and so does `INFO` with `--sentinel-port`.",
     ),
     ("importmode", "Only in NeoKV, for [`neoctl import`](migrate.md#without-downtime)."),
     ("timestamp", "Only in NeoKV: see [Timestamps](applications.md#timestamps)."),
@@ -161,8 +162,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "cluster|nodes cluster|replicas",
-        "A node leads some Regions and follows others, so `CLUSTER NODES` lists every node as a \
-         master. Its replicas are the followers of the Regions that it leads.",
+        "A node leads some Regions and follows others, so `CLUSTER NODES` lists it as a master \
+         unless it only follows. Its replicas are the followers of the Regions that it leads.",
     ),
     ("cluster|slots", "Lists replicas only after `READONLY`, or if there is one Region."),
     (

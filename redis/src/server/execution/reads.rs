@@ -31,6 +31,7 @@ use neokv_resp::Reply;
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
+use super::random_key;
 use super::scan_cursors::confine;
 use super::state::ReadState;
 use crate::command::declare::{Merge, ReadHandler, ReadMode, Role};
@@ -88,6 +89,9 @@ impl Task for Attempts<'_, '_> {
             Routed::One(part) => reader.read_one(part).await?,
             Routed::Every(regions, merge) if reader.needs_one_instant() => {
                 Box::pin(reader.list_keys(regions, merge)).await?
+            }
+            Routed::Every(regions, merge) if reader.request.call.command.is(Role::DrawsKey) => {
+                Box::pin(random_key::draw(reader, regions, merge)).await?
             }
             Routed::Every(regions, merge) => reader.read_every(regions, merge).await?,
             Routed::Spanning => Box::pin(reader.read_spanning()).await?,
@@ -207,7 +211,7 @@ impl Reader<'_> {
     }
 
     /// Reads several Regions: on the blocking pool, or where they are led.
-    async fn read_every(
+    pub(super) async fn read_every(
         &mut self,
         regions: Vec<Destination>,
         merge: Merge,

@@ -71,29 +71,55 @@ async fn scan_from(cluster: &Cluster, node: u64, mut cursor: String) -> Vec<Stri
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_without_keys_cover_the_slots_that_a_node_leads() {
     let (cluster, [first, second]) = two_masters().await;
-    for (node, keys) in [(1, &first), (2, &second), (3, &BTreeSet::new())] {
+    // Node 3 only follows, so it answers as a replica does.
+    for (node, keys) in [(1, &first), (2, &second), (3, &(&first | &second))] {
         let mut client = cluster.client(node).await;
         assert_eq!(served(&mut client, "DBSIZE").await, keys.len().to_string());
         assert_eq!(client.keys().await, *keys);
         assert!(scan_from(&cluster, node, "0".into()).await.iter().eq(keys), "node {node}");
         let random = client.text("RANDOMKEY").await;
-        assert!(keys.contains(&random) || (keys.is_empty() && random == "nil"), "{random}");
-        let info = client.text("INFO keyspace").await;
-        let (count, expires) = (keys.len(), if node == 1 { keys.len() } else { 0 });
-        let line = format!("db0:keys={count},expires={expires}");
-        let counts = info.lines().nth(1).map(|it| it.split_once(",avg_ttl=").unwrap().0);
-        assert_eq!(counts, (count > 0).then_some(line.as_str()));
+        assert!(keys.contains(&random), "{random}");
+        let expires = keys.intersection(&first).count();
+        let line = format!("db0:keys={},expires={expires},", keys.len());
+        // A follower counts what it has applied.
+        while !client.text("INFO keyspace").await.contains(&line) {
+            assert_eq!(node, 3, "INFO lacks {line}");
+            tokio::task::yield_now().await;
+        }
+        let role = if node == 3 { "slave" } else { "master" };
+        assert!(client.text("INFO replication").await.contains(&format!("role:{role}")));
+        assert!(client.ask("ROLE").await.contains(role));
+        assert!(client.text("CLUSTER NODES").await.contains(&format!("myself,{role}")));
     }
     let mut idle = cluster.client(3).await;
     for line in ["FLUSHALL nonsense", "SCAN 0 COUNT"] {
         assert_eq!(idle.text(line).await, "ERR syntax error");
     }
-    assert_eq!(idle.text("FLUSHALL").await, "OK");
+    for line in ["FLUSHALL", "FLUSHDB ASYNC"] {
+        assert_eq!(idle.text(line).await, "READONLY You can't write against a read only replica.");
+    }
     let mut client = cluster.client(1).await;
     assert_eq!(client.keys().await, first);
     assert_eq!(served(&mut client, "FLUSHALL").await, "OK");
     assert_eq!(client.text("DBSIZE").await, "0");
     assert_eq!(cluster.client(2).await.keys().await, second);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_random_key_is_drawn_by_the_sizes_of_the_regions() {
+    let (cluster, [first, _]) = two_masters().await;
+    let tagged = first.first().unwrap();
+    let pairs: String = (0..600).map(|number| format!(" {{{tagged}}}{number} v")).collect();
+    assert_eq!(served(&mut cluster.client(1).await, &format!("MSET{pairs}")).await, "OK");
+    // Node 3 asks the leaders of all four Regions.
+    let mut client = cluster.client(3).await;
+    let mut in_crowded_slot = 0;
+    for _ in 0..400 {
+        in_crowded_slot += u32::from(served(&mut client, "RANDOMKEY").await.starts_with('{'));
+    }
+    // 364 are expected, with a standard deviation of 6. By Regions it would be 100.
+    assert!((320..400).contains(&in_crowded_slot), "{in_crowded_slot}");
     cluster.stop().await;
 }
 

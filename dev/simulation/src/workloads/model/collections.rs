@@ -29,6 +29,10 @@ fn count(members: &Range<usize>, change: impl FnMut(&usize) -> bool) -> Value {
 
 impl Model for Hash {
     const READ: &str = "HGETALL @";
+    const RANDOM_DRAW: Option<&str> = Some(
+        "return(function(f)return(f)and(redis.call('HEXISTS','@',f)~=1)end)\
+         (redis.call('HRANDFIELD','@'))",
+    );
 
     fn whole(&self) -> Value {
         Value::Array(self.iter().flat_map(|(field, value)| [bulk(field), bulk(value)]).collect())
@@ -73,6 +77,9 @@ impl Model for Hash {
 
 impl Model for Set {
     const READ: &str = "SMEMBERS @";
+    const RANDOM_DRAW: Option<&str> = Some(
+        "return(function(m)return(m)and(redis.call('SADD','@',m)~=1)end)(redis.call('SPOP','@'))",
+    );
 
     fn whole(&self) -> Value {
         array(self)

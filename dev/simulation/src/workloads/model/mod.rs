@@ -26,7 +26,11 @@ trait Model: Clone + Default + Send + Sync + 'static {
     /// The command that reads all of it.
     const READ: &str;
 
-    /// The reply to that.
+    /// A script that draws a random element and changes nothing. It returns nil if the draw was one
+    /// of the elements.
+    const RANDOM_DRAW: Option<&str> = None;
+
+    /// The reply to [`Model::READ`].
     fn whole(&self) -> Value;
 
     fn exists(&self) -> bool;
@@ -276,6 +280,9 @@ fn draw<M: Model>(rng: &mut Rng, key: &str, value: &M) -> (Step<M>, Request) {
         let rename = |from, to| format!("redis.pcall('RENAME','{key}{from}','{key}{to}')");
         let there_and_back = format!("EVAL {};{} 1 {key}", rename("", ":new"), rename(":new", ""));
         return (write("", |_| Value::Nil), Request::plain(there_and_back));
+    } else if let Some(script) = M::RANDOM_DRAW.filter(|_| rng.u8(..6) == 0) {
+        let drawing = format!("EVAL {} 1 {key}", script.replace('@', key));
+        return (write("", |_| Value::Nil), Request::plain(drawing));
     } else if rng.u8(..4) > 0
         && let step @ Step { after: None, .. } = draw_step(rng, value)
     {

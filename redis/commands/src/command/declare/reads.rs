@@ -24,7 +24,7 @@ use super::{Command, KeyFlag};
 use crate::command::{Args, args, zset};
 use crate::error::CommandError;
 use crate::keyspace::range::IndexRange;
-use crate::keyspace::{OpenKey, View};
+use crate::keyspace::{OpenKey, RankIndex, View};
 use crate::number;
 
 /// Reads the rows that a command needs of one key.
@@ -94,6 +94,12 @@ impl Reads<'_> {
     pub(crate) fn element(&self, name: &[u8]) -> Result<(), CommandError> {
         if self.key.meta.kind == KeyType::Zset && self.command.is_write() {
             return zset::reads::member(self, name).map(drop);
+        }
+        // A node that is left to a later load looks missing, which must not end the rule.
+        if self.command.is_write()
+            && let Ok(Some(index)) = RankIndex::open(self.view, &self.key)
+        {
+            drop(index.read_path(name));
         }
         self.view.stored_expiry(&self.key, name)?;
         self.view.has_part(&self.key, name).map(drop)

@@ -87,6 +87,8 @@ pub enum Role {
     ScansSlots,
     /// Lists the keys of all Regions as of one instant.
     ListsKeys,
+    /// Draws a key in each Region. The connection draws one of these by their numbers of keys.
+    DrawsKey,
     /// Concerns every database of the namespace.
     AllDatabases,
     /// Refused in cluster mode, whichever database it names.

@@ -68,3 +68,31 @@ fn a_random_key_is_any_key() {
     bench.advance(1);
     assert_eq!(bench.run("RANDOMKEY"), "nil");
 }
+
+#[test]
+fn a_random_key_is_any_key_of_a_crowded_slot() {
+    let mut bench = Bench::with_rows();
+    let crowd: String = (0..950).map(|n| format!(" {{tag}}{n} v")).collect();
+    bench.run(&format!("MSET{crowd}"));
+    for n in 0..50 {
+        bench.run(&format!("SET alone{n} v"));
+    }
+    let drawn = Vec::from_iter((0..2000).map(|_| bench.run("RANDOMKEY")));
+    let alone = drawn.iter().filter(|key| key.contains("alone")).count();
+    assert!((60..140).contains(&alone), "{alone}, where 100 would be fair");
+    let different = std::collections::BTreeSet::from_iter(drawn).len();
+    assert!((820..910).contains(&different), "{different}, where 865 would be fair");
+}
+
+#[test]
+fn a_random_key_is_found_among_many_expired_ones() {
+    let mut bench = Bench::with_rows();
+    for n in 0..2000 {
+        bench.run(&format!("SET {{tag}}{n} v PX 1"));
+    }
+    bench.run("SET {tag}live v");
+    bench.advance(1);
+    for _ in 0..5 {
+        assert_eq!(bench.run("RANDOMKEY"), "\"{tag}live\"");
+    }
+}

@@ -28,7 +28,7 @@ fn encodings_change_where_those_of_redis_do() {
 }
 
 #[test]
-fn what_is_not_tracked_has_a_fixed_answer() {
+fn what_is_not_tracked_is_not_made_up() {
     let mut bench = Bench::new();
     for word in ["ENCODING", "FREQ", "IDLETIME", "REFCOUNT"] {
         assert_eq!(bench.run(&format!("OBJECT {word} k")), "nil");
@@ -37,7 +37,7 @@ fn what_is_not_tracked_has_a_fixed_answer() {
     bench.check(&[
         ("SET k v", "OK"),
         ("OBJECT FREQ k", NO_FREQUENCY),
-        ("OBJECT IDLETIME k", "0"),
+        ("OBJECT IDLETIME k", NO_IDLE_TIME),
         ("OBJECT REFCOUNT k", "1"),
     ]);
     assert!(bench.run("MEMORY HELP").contains("USAGE"));

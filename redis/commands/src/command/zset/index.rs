@@ -7,7 +7,7 @@
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use neokv_encoding::level::RANK_INDEX;
+use neokv_encoding::level::{RANK_INDEX, UNIFORM_DRAWS};
 use neokv_encoding::rank::Shape;
 use neokv_resp::Reply;
 
@@ -20,15 +20,19 @@ use crate::number;
 /// The rows of a step that the server proposes. Apply takes a few milliseconds for them.
 const STEP_ROWS: u64 = 8192;
 
-/// The most rows of any step.
+/// The most rows of a step.
 const MAX_STEP_ROWS: u64 = 1 << 18;
+
+/// The same for SPOP, whose scans are half of the set on average. Small steps would make a huge set
+/// be scanned many times over.
+const MAX_DRAW_STEP_ROWS: u64 = 1 << 20;
 
 const BUILD: &str = "zbuildindex";
 
 /// The commands that only the server proposes.
 pub(crate) const SPECS: &[CommandSpec] = specs! { SortedSet;
     "zbuildindex", 5, Write(zbuildindex), [Write DenyOom], "7.0.0", "O(M) for M rows",
-        "Extend the rank index of a sorted set; returns 1 if there is more to do.",
+        "Extend the rank index of a collection; returns 1 if there is more to do.",
         keys: &[one(&[Rw, Update])],
         level: RANK_INDEX,
         arguments: &[KEY, integer("max-run"), integer("max-entries"), integer("rows")],
@@ -53,11 +57,11 @@ fn zbuildindex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 
 /// How far a write has scanned for a rank.
 #[derive(Default)]
-pub(super) struct Scanned(AtomicU64);
+pub(crate) struct Scanned(AtomicU64);
 
 impl Scanned {
     /// The view through which the write finds ranks.
-    pub(super) fn view<'a>(&'a self, tx: &'a Tx<'_>) -> View<'a> {
+    pub(crate) fn view<'a>(&'a self, tx: &'a Tx<'_>) -> View<'a> {
         tx.view().reporting(&self.0)
     }
 
@@ -67,6 +71,14 @@ impl Scanned {
         let rows = self.0.into_inner();
         if rows > 0 && tx.level() >= RANK_INDEX {
             tx.build_ranks(key, Shape::DEFAULT, rows.clamp(STEP_ROWS, MAX_STEP_ROWS))?;
+        }
+        Ok(())
+    }
+
+    /// The same after a random draw. The next draw may be of any rank, so the step is a full one.
+    pub(crate) fn build_for_draws(self, tx: &mut Tx<'_>, key: &Bytes) -> Result<(), CommandError> {
+        if self.0.into_inner() > 0 && tx.level() >= UNIFORM_DRAWS {
+            tx.build_ranks(key, Shape::DEFAULT, MAX_DRAW_STEP_ROWS)?;
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
 //! Maintaining and building a rank index, inside apply.
 //!
-//! Every row that is added to or removed from family `zset_score` changes one count on each level
-//! of the tree. A run that becomes too long is split, and one that becomes short is merged with a
-//! neighbour if both fit into one. So a removal never scans members. Nodes split and merge as in
-//! any B+ tree. A command keeps the nodes that it touches in memory, and writes each once.
+//! Every member that is added or removed changes one count on each level of the tree. A run that
+//! becomes too long is split, and one that becomes short is merged with a neighbour if both fit
+//! into one. So a removal never scans members. Nodes split and merge as in any B+ tree. A command
+//! keeps the nodes that it touches in memory, and writes each once.
 //!
 //! **A build needs no state of its own.** A new index is a single run of all members, and a build
 //! step splits runs off the front of the last one. Writes in between count as they always do.
@@ -12,21 +12,21 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use bytes::Bytes;
+use neokv_encoding::level;
 use neokv_encoding::metadata::KeyType;
 use neokv_encoding::rank::{Entry, INLINE_BYTES, Node, Root, Separator, Shape};
 use neokv_encoding::side::Subkey;
-use neokv_engine::Direction;
 
 use super::{MISCOUNTED, MISSING, child_of, find, row, whole};
 use crate::error::CommandError;
-use crate::keyspace::{OpenKey, ScoreSpan, Tx};
+use crate::keyspace::{OpenKey, Subkeys, Tx};
 
 /// A build step counts this many bytes of key and member as one more row.
 const BYTES_PER_ROW: usize = 256;
 
-/// The index of one sorted set, while a command changes it.
+/// The index of one collection, while a command changes it.
 pub(in crate::keyspace) struct Editor {
-    zset: OpenKey,
+    owner: OpenKey,
     root: Root,
     /// The other nodes that were read or made, by id.
     nodes: BTreeMap<u64, Node>,
@@ -38,7 +38,7 @@ pub(in crate::keyspace) struct Editor {
 
 /// Why a run is visited.
 #[derive(Clone, Copy)]
-enum Edit<'p> {
+pub(in crate::keyspace) enum Edit<'p> {
     /// The row at this position has been added.
     Added(&'p [u8]),
     /// The row at this position has been removed.
@@ -48,26 +48,20 @@ enum Edit<'p> {
 }
 
 impl Tx<'_> {
-    /// Counts a row of family `zset_score` that has just been added or removed.
-    pub(in crate::keyspace) fn count_score(
+    /// Counts a row that has just been added to or removed from a collection with a rank index.
+    /// The record decides that, and not the entry's level: a new leader may hear of the level late.
+    pub(in crate::keyspace) fn count_row(
         &mut self,
-        zset: &OpenKey,
-        (score, member): (f64, &[u8]),
-        is_added: bool,
+        owner: &OpenKey,
+        edit: Edit<'_>,
     ) -> Result<(), CommandError> {
-        // The record decides, and not the entry's level: a new leader may hear of the level late.
-        if !zset.meta.has_side_rows() {
-            return Ok(());
-        }
         let mut editor = match self.ranks.take() {
-            Some(editor) if editor.zset.prefix == zset.prefix => editor,
+            Some(editor) if editor.owner.prefix == owner.prefix => editor,
             other => {
                 other.map(|editor| editor.write(self)).transpose()?;
-                Box::new(Editor::open(self, zset)?)
+                Box::new(Editor::open(self, owner)?)
             }
         };
-        let position = ScoreSpan::position(score, member);
-        let edit = if is_added { Edit::Added(&position) } else { Edit::Removed(&position) };
         editor.edit(self, edit)?;
         self.ranks = Some(editor);
         Ok(())
@@ -75,31 +69,39 @@ impl Tx<'_> {
 
     /// Writes what the command has changed in the index of a collection that is being saved.
     pub(in crate::keyspace) fn save_ranks(&mut self, c: &OpenKey) -> Result<(), CommandError> {
-        match self.ranks.take_if(|editor| editor.zset.prefix == c.prefix) {
+        match self.ranks.take_if(|editor| editor.owner.prefix == c.prefix) {
             Some(editor) if !c.is_empty() => editor.write(self),
             _ => Ok(()),
         }
     }
 
-    /// Extends the rank index of the sorted set under `key` by about `rows` members. A set without
+    /// Extends the rank index of the collection under `key` by about `rows` members. One without
     /// an index gets one of this shape. Returns whether there is more to do. No client can see the
-    /// change, so it breaks no WATCH. The set must not be open.
+    /// change, so it breaks no WATCH. The collection must not be open.
     pub(crate) fn build_ranks(
         &mut self,
         key: &Bytes,
         shape: Shape,
         rows: u64,
     ) -> Result<bool, CommandError> {
-        let Some(zset) = self.open_existing(key, KeyType::Zset)? else { return Ok(false) };
+        let kind = match self.view().type_and_expiry(key)? {
+            Some((kind @ (KeyType::Set | KeyType::Hash), _))
+                if self.level() >= level::UNIFORM_DRAWS =>
+            {
+                kind
+            }
+            _ => KeyType::Zset,
+        };
+        let Some(owner) = self.open_existing(key, kind)? else { return Ok(false) };
         // It may have replaced the set for which an index was wanted.
-        if zset.is_packed() {
+        if owner.is_packed() {
             return Ok(false);
         }
-        let mut editor = if zset.meta.has_side_rows() {
-            Editor::open(self, &zset)?
+        let mut editor = if owner.meta.has_rank_index() {
+            Editor::open(self, &owner)?
         } else {
-            self.announce_side_rows(&zset)?;
-            Editor::new(&zset, Root::new(shape, zset.size()))
+            self.announce_rank_index(&owner)?;
+            Editor::new(&owner, Root::new(shape, owner.size()))
         };
         let mut has_more = true;
         while has_more && editor.scanned < rows {
@@ -111,14 +113,14 @@ impl Tx<'_> {
 }
 
 impl Editor {
-    fn new(zset: &OpenKey, root: Root) -> Editor {
+    fn new(owner: &OpenKey, root: Root) -> Editor {
         let (nodes, stored) = Default::default();
-        Editor { zset: zset.clone(), root, nodes, stored, scanned: 0 }
+        Editor { owner: owner.clone(), root, nodes, stored, scanned: 0 }
     }
 
-    fn open(tx: &Tx<'_>, zset: &OpenKey) -> Result<Editor, CommandError> {
-        let bytes = row(tx.view(), zset, Subkey::RankRoot)?;
-        let mut editor = Editor::new(zset, Root::decode(&bytes)?);
+    fn open(tx: &Tx<'_>, owner: &OpenKey) -> Result<Editor, CommandError> {
+        let bytes = row(tx.view(), owner, Subkey::RankRoot)?;
+        let mut editor = Editor::new(owner, Root::decode(&bytes)?);
         editor.stored.insert(Subkey::RankRoot, bytes);
         Ok(editor)
     }
@@ -128,7 +130,7 @@ impl Editor {
         let nodes = self.nodes.iter().map(|(id, node)| (Subkey::RankNode(*id), node.encode()));
         for (subkey, value) in nodes.chain([(Subkey::RankRoot, self.root.encode())]) {
             if self.stored.get(&subkey).is_none_or(|stored| *stored != value) {
-                tx.put_side_row(&self.zset, subkey, Some(value))?;
+                tx.put_side_row(&self.owner, subkey, Some(value))?;
             }
         }
         Ok(())
@@ -145,7 +147,7 @@ impl Editor {
             self.put_child(&mut top, 0, child)?;
         } else if top.height > 0 && top.entries.len() == 1 {
             let child = self.take_child(tx, &top, 0)?;
-            tx.put_side_row(&self.zset, Subkey::RankNode(entry(&mut top, 0)?.child), None)?;
+            tx.put_side_row(&self.owner, Subkey::RankNode(entry(&mut top, 0)?.child), None)?;
             top = child;
         }
         self.root.node = top;
@@ -161,8 +163,8 @@ impl Editor {
         edit: Edit<'_>,
     ) -> Result<bool, CommandError> {
         let (at, change) = match edit {
-            Edit::Added(position) => (find(tx.view(), &self.zset, node, position)?, 1),
-            Edit::Removed(position) => (find(tx.view(), &self.zset, node, position)?, -1),
+            Edit::Added(position) => (find(tx.view(), &self.owner, node, position)?, 1),
+            Edit::Removed(position) => (find(tx.view(), &self.owner, node, position)?, -1),
             Edit::Build => (node.entries.len().saturating_sub(1), 0),
         };
         let child = (node.height > 0).then(|| self.take_child(tx, node, at)).transpose()?;
@@ -203,7 +205,7 @@ impl Editor {
         let separator = match bytes.split_at_checked(INLINE_BYTES) {
             Some((inline, rest)) if !rest.is_empty() => {
                 let id = self.new_id();
-                tx.put_side_row(&self.zset, Subkey::RankOverflow(id), Some(rest.to_vec()))?;
+                tx.put_side_row(&self.owner, Subkey::RankOverflow(id), Some(rest.to_vec()))?;
                 Separator::new(inline, Some(id))
             }
             _ => Separator::new(&bytes, None),
@@ -219,15 +221,19 @@ impl Editor {
         start: &Separator,
         members: u64,
     ) -> Result<Vec<u8>, CommandError> {
-        let span = ScoreSpan { start: whole(tx.view(), &self.zset, start)?, end: None };
-        let mut rows = tx.view().by_score(&self.zset, &span, Direction::Forward)?;
-        let (mut last, mut next) = (Vec::new(), Vec::new());
+        let start = whole(tx.view(), &self.owner, start)?;
+        let mut rows = Subkeys::positions(&tx.view(), &self.owner, &start, None)?;
+        let score_bytes = if self.owner.meta.kind == KeyType::Zset { size_of::<f64>() } else { 0 };
+        let mut last = Vec::new();
+        let mut next = Vec::new();
         for left in (0..=members).rev() {
-            let (score, member) = rows.next_ref()?.ok_or(MISCOUNTED)?;
-            // Every side row repeats the key, so a long key makes a step write more.
-            self.scanned += 1 + ((self.zset.prefix_len() + member.len()) / BYTES_PER_ROW) as u64;
+            let (position, value) = rows.next_ref()?.ok_or(MISCOUNTED)?;
+            // Every side row repeats the key, so a long key makes a step write more. A field's long
+            // value makes it read more.
+            let member_bytes = position.len().saturating_sub(score_bytes) + value.len();
+            self.scanned += 1 + ((self.owner.prefix_len() + member_bytes) / BYTES_PER_ROW) as u64;
             if left <= 1 {
-                last = mem::replace(&mut next, ScoreSpan::position(score, member));
+                last = mem::replace(&mut next, position.to_vec());
             }
         }
         let common = last.iter().zip(&next).take_while(|(last, next)| last == next).count();
@@ -250,7 +256,7 @@ impl Editor {
         let right = node.entries.remove(at.max(other));
         entry(node, at.min(other))?.members += right.members;
         match right.separator.overflow {
-            Some(id) => tx.put_side_row(&self.zset, Subkey::RankOverflow(id), None),
+            Some(id) => tx.put_side_row(&self.owner, Subkey::RankOverflow(id), None),
             None => Ok(()),
         }
     }
@@ -268,7 +274,7 @@ impl Editor {
             None => (at, child, self.take_child(tx, node, at + 1)?),
         };
         let removed = node.entries.remove(at + 1);
-        tx.put_side_row(&self.zset, Subkey::RankNode(removed.child), None)?;
+        tx.put_side_row(&self.owner, Subkey::RankNode(removed.child), None)?;
         entry(&mut right, 0)?.separator = removed.separator;
         left.entries.append(&mut right.entries);
         entry(node, at)?.members = left.members();
@@ -282,7 +288,7 @@ impl Editor {
             return Ok(child);
         }
         let subkey = Subkey::RankNode(entry.child);
-        let bytes = row(tx.view(), &self.zset, subkey)?;
+        let bytes = row(tx.view(), &self.owner, subkey)?;
         let child = child_of(node.height, entry, &bytes)?;
         self.stored.insert(subkey, bytes);
         Ok(child)

@@ -10,9 +10,10 @@ use neokv_encoding::metadata::KeyType;
 use super::*;
 use crate::testing::Bench;
 
-/// A bench with the set `s` of these members.
+/// A bench with the set `s` of these members, at the last level that draws by walks.
 pub(super) fn filled(members: impl Iterator<Item = String>) -> Bench {
     let mut bench = Bench::new();
+    bench.level = level::UNIFORM_DRAWS - 1;
     let mut words: Vec<Bytes> = vec!["SADD".into(), "s".into()];
     words.extend(members.map(Bytes::from));
     bench.call(words);
@@ -146,6 +147,7 @@ fn walks_end_on_hostile_members() {
 #[test]
 fn every_byte_can_be_a_branch() {
     let mut bench = Bench::new();
+    bench.level = level::UNIFORM_DRAWS - 1;
     let mut words: Vec<Bytes> = vec!["SADD".into(), "s".into(), "".into()];
     words.extend(
         (0..=255u8)
@@ -163,10 +165,11 @@ fn every_byte_can_be_a_branch() {
 
 #[test]
 fn distinct_elements_are_distinct_and_all_if_asked() {
-    for size in [1, 2, 511, 512, 513, 2000] {
+    let sizes = [1, 2, 511, 512, 513, 2000].into_iter();
+    for (size, level) in sizes.flat_map(|size| [(size, level::SEARCH), (size, level::MAX)]) {
         let members: BTreeSet<String> = scattered(size).collect();
         let bench = filled(members.iter().cloned());
-        let (view, set) = (bench.view(), set(&bench));
+        let (view, set) = (bench.view().at_level(level), set(&bench));
         for count in [0, 1, 2, 3, 15, 16, 40, size / 2, size - 1, size, size + 1, u64::MAX] {
             let chosen = pick_distinct(&view, &set, count, &mut SplitMix64::new(count)).unwrap();
             assert_eq!(chosen.len() as u64, count.min(size), "{count} of {size}");
@@ -182,9 +185,9 @@ fn distinct_elements_are_distinct_and_all_if_asked() {
 
 #[test]
 fn repeated_elements_come_in_the_order_of_the_draws() {
-    for size in [3, 2000] {
+    for (size, level) in [(3, level::MAX), (2000, level::SEARCH), (2000, level::MAX)] {
         let bench = filled(scattered(size));
-        let (view, set) = (bench.view(), set(&bench));
+        let (view, set) = (bench.view().at_level(level), set(&bench));
         for count in [0, 1, 10, 5000] {
             let drawn = pick_repeated(&view, &set, count, &mut SplitMix64::new(8)).unwrap();
             assert_eq!(drawn.len() as u64, count);
@@ -251,7 +254,10 @@ fn choices_for_a_seed_never_change() {
         choices
     };
     let (small, large) = (["m76 m22 m33", "m55 m6 m79"], ["m78 m565 m289", "m230 m329 m372 m527"]);
-    assert_eq!(choices(neokv_encoding::level::BASE), [small, large].concat());
+    assert_eq!(choices(level::BASE), [small, large].concat());
     let large = ["m730 m675 m698", "m243 m327 m672 m919"];
-    assert_eq!(choices(neokv_encoding::level::SHORT_RUNS), [small, large].concat());
+    assert_eq!(choices(level::SHORT_RUNS), [small, large].concat());
+    assert_eq!(choices(level::UNIFORM_DRAWS - 1), [small, large].concat());
+    let large = ["m756 m320 m412", "m282 m752 m767 m821"];
+    assert_eq!(choices(level::UNIFORM_DRAWS), [small, large].concat());
 }

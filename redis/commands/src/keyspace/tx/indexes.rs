@@ -6,7 +6,8 @@ use neokv_encoding::side::Subkey;
 
 use super::Tx;
 use crate::error::CommandError;
-use crate::keyspace::OpenKey;
+use crate::keyspace::ranks::Edit;
+use crate::keyspace::{OpenKey, ScoreSpan};
 
 #[allow(clippy::needless_lifetimes, reason = "the released signatures name it")]
 impl<'a> Tx<'a> {
@@ -24,7 +25,10 @@ impl<'a> Tx<'a> {
         self.mark();
         self.source.batch.put(Family::ZsetScore, &self.scratch, Vec::new());
         self.check()?;
-        self.count_score(c, (score, member), true)
+        if c.meta.has_rank_index() {
+            self.count_row(c, Edit::Added(&ScoreSpan::position(score, member)))?;
+        }
+        Ok(())
     }
 
     /// Removes a row of the score index, which must be there: a rank index counts it.
@@ -41,7 +45,31 @@ impl<'a> Tx<'a> {
         self.mark();
         self.source.batch.delete(Family::ZsetScore, &self.scratch);
         self.check()?;
-        self.count_score(c, (score, member), false)
+        if c.meta.has_rank_index() {
+            self.count_row(c, Edit::Removed(&ScoreSpan::position(score, member)))?;
+        }
+        Ok(())
+    }
+
+    /// Stores or removes a subkey of a collection whose rank index counts them.
+    pub(in crate::keyspace) fn write_counted(
+        &mut self,
+        c: &OpenKey,
+        subkey: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), CommandError> {
+        let row = c.row(subkey);
+        let was_stored = self.view().read().get(Family::Subkey, &row)?.is_some();
+        match value {
+            Some(value) => self.put_row(Family::Subkey, &row, value.to_vec()),
+            None => self.delete_row(Family::Subkey, &row),
+        }
+        match (was_stored, value.is_some()) {
+            (false, true) => self.count_row(c, Edit::Added(subkey))?,
+            (true, false) => self.count_row(c, Edit::Removed(subkey))?,
+            _ => {}
+        }
+        self.check()
     }
 
     /// Stores a side row, or removes it. By itself that is no change for watches and waiters.
@@ -60,8 +88,8 @@ impl<'a> Tx<'a> {
         self.check()
     }
 
-    /// Marks the stored record of an unchanged collection as having side rows.
-    pub(in crate::keyspace) fn announce_side_rows(
+    /// Marks the stored record of an unchanged collection as having a rank index.
+    pub(in crate::keyspace) fn announce_rank_index(
         &mut self,
         c: &OpenKey,
     ) -> Result<(), CommandError> {

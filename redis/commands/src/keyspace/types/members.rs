@@ -182,11 +182,12 @@ fn field_deadlines(key: &Key<'_>, hash: &Header, out: &mut EffectWriter) -> Outc
     let side = side::version_of(hash.version);
     let mut fields = BTreeSet::new();
     for subkey in key.written(side) {
-        if let Row::ByField(field) = Row::decode(subkey)? {
+        let is_of_rank_index = side::Subkey::decode(subkey).is_ok();
+        if !is_of_rank_index && let Row::ByField(field) = Row::decode(subkey)? {
             fields.insert(field);
         }
     }
-    if hash.has_side_rows() {
+    if hash.field_expiry().count > 0 {
         fields.extend(key.written(hash.version));
     }
     for field in fields {

@@ -216,3 +216,19 @@ fn a_frozen_region_takes_no_tick_and_heads_that_disagree_merge_into_none() {
     reshape(&mut bench, RegionEvent::Merge(left, right), SlotRange::ALL);
     assert_eq!((head_of(&bench).generation, head_of(&bench).is_on), (7, false));
 }
+
+#[test]
+fn the_rank_index_of_a_hash_has_no_effects() {
+    let mut bench = journaled();
+    check(
+        &mut bench,
+        "HSET h a 1 b 2 c 3 => hset h a 1 b 2 c 3;
+         HPEXPIREAT h 1800000000000 FIELDS 1 a => hpexpireat h 1800000000000 fields 1 a;
+         ZBUILDINDEX h 2 4 10 =>
+         HDEL h b => hdel h b;
+         HPERSIST h FIELDS 1 a => hpersist h fields 1 a;
+         HSET h d 4 => hset h d 4;
+         COPY h g => hset g a 1 c 3 d 4;",
+    );
+    assert!(bench.view().open_any(&"g".into()).unwrap().unwrap().meta.has_rank_index());
+}

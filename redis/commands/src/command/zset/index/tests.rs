@@ -158,7 +158,7 @@ fn queues_and_short_scans_ask_for_no_index() {
         "ZCOUNT z -inf +inf",
         "ZCOUNT z 1000 1100",
         "ZRANK z m001990",
-        "ZRANDMEMBER z 5",
+        "ZRANDMEMBER z 100",
     ] {
         assert_eq!(demand(&bench, line), 0, "{line}");
     }
