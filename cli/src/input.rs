@@ -62,6 +62,10 @@ impl SecretFile {
         SecretFile { path, content: Arc::default() }
     }
 
+    pub(crate) fn path(&self) -> &std::path::Path {
+        &self.path
+    }
+
     /// The secret, without a byte order mark or a line ending. `flag` names the file in errors.
     pub(crate) fn read(&self, flag: &str) -> Result<String, CliError> {
         self.read_with(flag, || read_secret(&self.path))

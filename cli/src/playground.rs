@@ -30,6 +30,7 @@ pub use crate::compat::handlers::playground::run;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::guard::Plan;
+use crate::input::SecretFile;
 use crate::output::stream::Stream;
 use crate::output::table::Page;
 use crate::output::{self, Answer};
@@ -51,10 +52,12 @@ const MEMBERS: u16 = 5;
 pub struct Playground {
     // Dropped in this order.
     processes: BTreeMap<String, Process>,
-    _scratch: Option<Scratch>,
+    scratch: Option<Scratch>,
     dir: PathBuf,
     port: u16,
     meta: Vec<String>,
+    /// The file with the cluster secret, without which the cluster takes no users or tokens.
+    secret: Option<SecretFile>,
     /// Further options of stores that have not started yet, by number.
     store_options: BTreeMap<u16, Vec<String>>,
     /// The servers that were killed and restarted while the cluster was starting.
@@ -74,7 +77,7 @@ impl Playground {
 
     fn new(dir: PathBuf, port: u16, scratch: Option<Scratch>) -> Playground {
         let (processes, meta, store_options, restarted) = Default::default();
-        Playground { processes, _scratch: scratch, dir, port, meta, store_options, restarted }
+        Playground { processes, scratch, dir, port, meta, secret: None, store_options, restarted }
     }
 
     /// Starts `neokv` as store 1, with further options.
@@ -105,6 +108,7 @@ impl Playground {
             ];
             options
                 .extend((1..=metas).map(|id| format!("--member={id}={}", self.address(300 + id))));
+            options.extend(self.protection());
             self.meta.push(self.address(200 + id));
             // Only a member that has never voted may begin.
             options.extend((!begun.exists()).then(|| "--bootstrap".into()));
@@ -179,8 +183,18 @@ impl Playground {
             format!("--port={port}"),
             format!("--store-port={}", port + 100),
         ];
+        options.extend(self.protection());
         options.extend(self.store_options.remove(&number).unwrap_or_default());
         self.add(&format!("store-{number}"), "neostore", options)
+    }
+
+    /// The option for the internal ports of every member. A temporary cluster holds only sample
+    /// data, so its ports stay open even if it gets users or tokens.
+    fn protection(&self) -> Option<String> {
+        match &self.secret {
+            Some(file) => Some(format!("--cluster-secret-file={}", file.path().display())),
+            None => self.scratch.as_ref().map(|_| "--cluster-secret-optional=yes".into()),
+        }
     }
 
     fn add(&mut self, name: &str, program: &'static str, options: Vec<String>) -> &mut Process {
@@ -202,10 +216,12 @@ impl Playground {
     /// What tools ask.
     #[must_use]
     pub fn target(&self) -> Target {
-        match self.meta.is_empty() {
+        let mut target = match self.meta.is_empty() {
             true => Target::of_dir(self.dir.join("store-1/data")),
             false => Target::of_cluster(self.meta.clone()),
-        }
+        };
+        target.secret.cluster_secret_file.clone_from(&self.secret);
+        target
     }
 
     /// The process of a server, as `store-2`.
@@ -256,7 +272,8 @@ impl Playground {
         let (published, status) = watch::channel(faults.status(self));
         let console = Console::of_playground(&self.target(), Controls { requests, status })?;
         let (dir, meta) = (self.dir.display().to_string(), self.meta.join(","));
-        let ready = Ready { dir, port: self.port, meta, console: console.url.clone() };
+        let secret_file = self.secret.as_ref().map(|file| file.path().display().to_string());
+        let ready = Ready { dir, port: self.port, meta, console: console.url.clone(), secret_file };
         Stream::new(args.output).print(&ready, None, environment)?;
         let mut ended = BTreeMap::new();
         // `None` after a signal. Requests run outside the runtime, because relays start their own.
@@ -289,6 +306,9 @@ struct Ready {
     meta: String,
     /// The address of the web console, with its token.
     console: String,
+    /// What tools need as `--cluster-secret-file`.
+    #[serde(skip)]
+    secret_file: Option<String>,
 }
 
 impl Answer for Ready {
@@ -296,7 +316,9 @@ impl Answer for Ready {
 
     /// What to try, and a last line for scripts.
     fn page(&self, page: &mut Page) {
-        let Ready { dir, port, meta, console } = self;
+        let Ready { dir, port, meta, console, secret_file } = self;
+        let secret = secret_file.as_ref().map(|file| format!(" NEOKV_CLUSTER_SECRET_FILE={file}"));
+        let secret = secret.unwrap_or_default();
         let programs = program("neoctl");
         let programs = programs.parent().unwrap_or(&programs).display();
         page.verbatim(&format!(
@@ -307,7 +329,7 @@ Web console: {console}
 In another terminal:
 
     redis-cli -c -p {port} SET greeting hello
-    export PATH=$PATH:{programs} NEOKV_META={meta}
+    export PATH=$PATH:{programs} NEOKV_META={meta}{secret}
     neoctl tui
     kill -9 $(cat {dir}/store-2/pid)    # fails over; restarts after {PAUSE:?}
 
@@ -341,6 +363,10 @@ pub(crate) fn execute(
     neokv_engine::permissions::create_private_dir(&dir)
         .map_err(|why| CliError::local(format!("create {}", dir.display()), why))?;
     let mut playground = Playground::new(dir, port, None);
+    playground.secret.clone_from(&args.target.secret.cluster_secret_file);
+    if args.target.secret.cluster_secret.is_some() {
+        environment.note("ignoring the cluster secret: a playground takes --cluster-secret-file");
+    }
     playground.start_cluster(3, 1)?;
     for name in &playground.restarted {
         environment.note(&format!("{name} was stopped during startup and has been restarted"));

@@ -35,6 +35,10 @@ def install_the_previous_release(lab: Path) -> Server:
     machine, outside = Machine(lab, 1, "systemd"), Machine(lab, 9, "containers")
     machine.run("apt install ./previous/dist/*.deb")
     configure(machine, "bind", '["0.0.0.0"]')
+    # The client outside has no password. The previous release ignores this variable.
+    machine.write("/etc/systemd/system/neokv.service.d/open.conf",
+                  "[Service]\nEnvironment=NEOKV_PROTECTED_MODE=no\n")
+    machine.run("systemctl daemon-reload")
     configure(machine, "format-level", "6")
     configure(machine, "journal-retention", '"1d"')
     machine.run("systemctl enable --now neokv")

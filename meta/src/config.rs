@@ -119,6 +119,11 @@ impl Config {
         Some(secret.required(!self.cluster_secret_optional))
     }
 
+    /// Whether anyone may call its [ports](crate::ports), without the operator having chosen that.
+    pub(crate) fn is_unprotected(&self) -> bool {
+        self.secret().is_none() && self.tls().is_none() && !self.cluster_secret_optional
+    }
+
     /// The certificates, if there are any.
     pub fn tls(&self) -> Option<TlsFiles> {
         Some(TlsFiles {

@@ -68,6 +68,7 @@
 //! | --- | --- |
 //! | `observe` | the HTTP endpoint, health and the log, of all servers |
 //! | `secret` | the file of the cluster secret, of all servers |
+//! | [`ports`] | when internal ports may be unprotected, of all servers |
 //! | `words` | numbers in sentences |
 //! | [`api`] | the messages of the API |
 //! | [`cluster`] | what is known at one instant |
@@ -127,6 +128,7 @@ pub mod observe;
 pub mod operator;
 pub mod placement;
 pub mod plan;
+pub mod ports;
 pub mod records;
 pub mod registry;
 pub mod reports;

@@ -45,7 +45,7 @@ use tokio::task::JoinHandle;
 
 use crate::api::ReplaceServer;
 use crate::api::change_request::Change;
-use crate::client::Client;
+use crate::client::{Client, is_loopback};
 use crate::config::{Config, bootstrap};
 use crate::decide::levels;
 use crate::machine::MetaMachine;
@@ -53,6 +53,7 @@ use crate::measure::Export;
 use crate::observe::health;
 use crate::observe::process::ThisProcess;
 use crate::observe::troubles::{self, Troubles};
+use crate::ports::{ADVICE, BYPASSED};
 use crate::registry::{MetaError, Registry};
 use crate::service::MetaService;
 
@@ -108,6 +109,15 @@ pub enum NodeError {
     /// The certificates cannot be used, or an address cannot be listened on.
     #[error(transparent)]
     Grpc(#[from] GrpcError),
+    /// Other machines could reach a port that has neither a secret nor TLS.
+    #[error("{address} is not a loopback address, and would let anyone read every key; {ADVICE}")]
+    ExposedPort {
+        /// The address.
+        address: String,
+    },
+    /// The records have users or tokens, and the ports have neither a secret nor TLS.
+    #[error("{BYPASSED}; {ADVICE}")]
+    BypassedCredentials,
     /// The address for stores and tools cannot be used.
     #[error("cannot listen on {address}: {why}")]
     Listen {
@@ -140,6 +150,7 @@ impl Node {
     ///
     /// [`NodeError`].
     pub async fn open(config: Config, fatal: FatalHook) -> Result<Node, NodeError> {
+        check_addresses(&config)?;
         let has_place = ask_for_place(&config).await?;
         let engine = open_engine(&config)?;
         let (level, clock) = (ActiveLevel::default(), Clock::default());
@@ -184,7 +195,8 @@ impl Node {
         };
         match opened.await {
             Ok((region, members)) => {
-                let registry = Registry::new(region, machine);
+                let mut registry = Registry::new(region, machine);
+                registry.is_unprotected = config.is_unprotected();
                 let (stop, _) = watch::channel(false);
                 let (api, tasks, metrics) = (None, Vec::new(), None);
                 Ok(Node {
@@ -212,8 +224,11 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`NodeError::Listen`], [`NodeError::Grpc`].
+    /// [`NodeError::Listen`], [`NodeError::Grpc`], [`NodeError::BypassedCredentials`].
     pub async fn serve(&mut self) -> Result<SocketAddr, NodeError> {
+        if self.config.is_unprotected() && self.registry.unconfirmed().has_credentials() {
+            return Err(NodeError::BypassedCredentials);
+        }
         let service = MetaService::new(self.registry.clone(), self.config.wishes());
         self.metrics = service.export_metrics(&self.store, self.config.tls());
         let inspection = self.store.inspection(None).with_process(ThisProcess(String::new));
@@ -249,6 +264,23 @@ impl Node {
         tokio::select! {
             why = region.wait_stopped() => why.to_string(),
             why = self.fence.found_stale() => NodeError::Fence(FenceError::Stale(why)).to_string(),
+        }
+    }
+
+    /// Waits until this server's unprotected ports would bypass a user or a token. [`Node::serve`]
+    /// cannot see those in entries that are applied only after an election.
+    pub async fn found_credentials(&self) -> NodeError {
+        if !self.config.is_unprotected() {
+            return std::future::pending().await;
+        }
+        let mut checked = Arc::default();
+        loop {
+            let records = self.registry.unconfirmed();
+            if !Arc::ptr_eq(&records, &checked) && records.has_credentials() {
+                return NodeError::BypassedCredentials;
+            }
+            checked = records;
+            tokio::time::sleep(HEALTH_INTERVAL).await;
         }
     }
 
@@ -291,6 +323,15 @@ impl Addresses for MemberAddresses {
         let mut servers = records.servers();
         let recorded = servers.find(|(id, _)| *id == member).map(|(_, server)| &server.address);
         self.options.get(&member).or(recorded).cloned()
+    }
+}
+
+/// Refuses to open an unprotected port to other machines.
+fn check_addresses(config: &Config) -> Result<(), NodeError> {
+    let mut addresses = [config.bind.clone(), config.listen()].into_iter();
+    match addresses.find(|address| !is_loopback(address)) {
+        Some(address) if config.is_unprotected() => Err(NodeError::ExposedPort { address }),
+        _ => Ok(()),
     }
 }
 

@@ -162,6 +162,11 @@ impl Records {
         Catalog::from_record(self.kind(catalog::RECORD))
     }
 
+    /// Whether there is a token or an ACL user.
+    pub(crate) fn has_credentials(&self) -> bool {
+        self.records.keys().any(|name| holds_credentials(*name, self.kind(*name)))
+    }
+
     /// Every meta server that came in place of another one, the newest last.
     pub fn servers(&self) -> impl Iterator<Item = (u64, &proto::Server)> {
         let servers = self.range(Name::Server(0), Name::Server(u64::MAX));
@@ -169,6 +174,18 @@ impl Records {
             (Name::Server(id), Kind::Server(server)) => Some((id, server)),
             _ => None,
         })
+    }
+}
+
+/// Whether a catalog has an ACL user, in any namespace.
+pub fn has_users(catalog: &Catalog) -> bool {
+    catalog.namespaces().any(|id| catalog.entries(id, catalog::USERS).next().is_some())
+}
+
+fn holds_credentials(name: Name, record: Option<&Kind>) -> bool {
+    match record {
+        Some(Kind::Namespace(namespace)) => !namespace.token_sha256.is_empty(),
+        _ => name == catalog::RECORD && Catalog::from_record(record).is_ok_and(|it| has_users(&it)),
     }
 }
 
@@ -219,6 +236,12 @@ impl<'s> Draft<'s> {
     /// Whether a record would differ afterwards.
     pub(crate) fn changes_anything(&self) -> bool {
         self.changes.iter().any(|(name, new)| new.as_ref() != self.records.kind(*name))
+    }
+
+    /// Whether it brings the cluster's first token or ACL user.
+    pub(crate) fn adds_first_credentials(&self) -> bool {
+        self.changes.iter().any(|(name, new)| holds_credentials(*name, new.as_ref()))
+            && !self.records.has_credentials()
     }
 
     /// A record as it would be afterwards.

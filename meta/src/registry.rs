@@ -22,6 +22,7 @@ use neokv_raftstore::{Done, ProposeError, ReadError, Region, Status};
 use tokio::sync::Mutex;
 
 use crate::machine::{MetaMachine, Written};
+use crate::ports::{ADVICE, BYPASSED};
 use crate::records::{Draft, Records};
 
 /// Attempts at one edit before its caller is told that others are always faster.
@@ -104,12 +105,14 @@ pub struct Registry {
     machine: Arc<MetaMachine>,
     /// Held from an edit's look at the records to the outcome of its write.
     edits: Arc<Mutex<()>>,
+    /// Whether this server's [ports](crate::ports) are unprotected. It then takes no credentials.
+    pub(crate) is_unprotected: bool,
 }
 
 impl Registry {
     /// The registry of a meta server: its replica, and the machine of its store.
     pub fn new(region: Arc<Region<MetaMachine>>, machine: Arc<MetaMachine>) -> Registry {
-        Registry { region, machine, edits: Arc::default() }
+        Registry { region, machine, edits: Arc::default(), is_unprotected: false }
     }
 
     /// All records, with every change that was acknowledged before this call. Concurrent calls
@@ -182,6 +185,9 @@ impl Registry {
             let decided = decide(&mut draft).map_err(MetaError::Refused)?;
             if draft.is_empty() {
                 return Ok((decided, None));
+            }
+            if self.is_unprotected && draft.adds_first_credentials() {
+                return Err(MetaError::Refused(format!("{BYPASSED}; {ADVICE}")));
             }
             draft.assert_monotonic();
             match self.write(draft.into_write()).await? {

@@ -15,7 +15,7 @@ use neokv_meta::observe::{health, systemd};
 
 use futures_util::future::BoxFuture;
 
-use crate::cluster::Membership;
+use crate::cluster::{Membership, protection};
 use crate::config::{DamagedLog, Program, Settings};
 use crate::node::{Deployment, Directory, Node, NodeError};
 use crate::process::memory_limit::restart_to_spare_address_space;
@@ -73,6 +73,7 @@ pub async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeError> {
     if !settings.config.trust_directory {
         settings.config.damaged_log = DamagedLog::Refuse;
     }
+    protection::check(&settings.config)?;
     let directory = Directory::open(&settings.config).await?;
     health::starting("joining the cluster through the meta servers");
     let membership = Membership::join(&mut settings.config, &directory).await?;

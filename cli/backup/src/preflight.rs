@@ -16,7 +16,8 @@ use neokv_inspect::key_list::Part;
 use neokv_meta::api::DescribeReply;
 use neokv_meta::decide::namespaces;
 use neokv_meta::decide::restore::NEXT_PHASE;
-use neokv_meta::records::{Draft, Records};
+use neokv_meta::ports;
+use neokv_meta::records::{Draft, Records, has_users};
 use neokv_redis::databases::Databases;
 use neokv_redis::namespace::OPEN_NAMESPACE;
 
@@ -98,6 +99,9 @@ pub fn check(
         let hint = format!("neoctl meta level {needs} -w");
         return Err(BackupError::usage("the format level is too low", why, hint));
     }
+    if known.is_unprotected && has_credentials(&backup.manifest) {
+        return Err(unfit(target, ports::BYPASSED.to_owned(), ports::ADVICE));
+    }
     match &cluster.restore {
         // Stores may be down by now: the first run has checked them.
         Some(restore) if restore.is_loading => {
@@ -132,6 +136,13 @@ pub fn check(
         unfit(target, why, hint)
     })?;
     Ok(cluster.restore.filter(|it| it.is_loading).map(|it| it.backup.matches(NEXT_PHASE).count()))
+}
+
+/// Whether a backup has a token or an ACL user.
+fn has_credentials(manifest: &Manifest) -> bool {
+    let mut namespaces = manifest.namespaces.iter().filter_map(|it| it.namespace.as_ref());
+    namespaces.any(|it| !it.token_sha256.is_empty())
+        || manifest.catalog.as_ref().is_some_and(has_users)
 }
 
 /// Refuses any key, also one that no client can reach now. Orphans are no keys.

@@ -113,6 +113,7 @@ impl Live {
 fn config(options: &[&str]) -> Config {
     let words = ["neometa", "--id=1", "--begin", "--bind=127.0.0.1:0", "--listen=127.0.0.1:0"];
     let words = words.into_iter().chain(["--member=1=127.0.0.1:1", "--initial-regions", REGIONS]);
+    let words = words.chain(["--cluster-secret-optional=yes"]);
     <Config as clap::Parser>::parse_from(words.chain(options.iter().copied()))
 }
 

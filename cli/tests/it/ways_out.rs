@@ -13,7 +13,9 @@ use crate::real::{Real, TIMEOUT, column};
 impl Real {
     fn restart(&mut self, process: &str, options: &[&str]) {
         let process = self.0.process(process).unwrap();
-        process.options_mut().retain(|option| !option.starts_with("--cluster-secret"));
+        if options.iter().any(|option| option.starts_with("--cluster-secret")) {
+            process.options_mut().retain(|option| !option.starts_with("--cluster-secret"));
+        }
         process.options_mut().extend(options.iter().map(ToString::to_string));
         process.start().unwrap();
     }

@@ -121,7 +121,8 @@ fn meta_flags(scenario: &Scenario, host: usize, is_first: bool) -> String {
         METAS.map(|id| format!(" --member {id}={}", address(id, RAFT_PORT))).collect();
     format!(
         "neometa --id {host}{members} --bind {} --replicas {} --initial-regions {} --labels zone \
-         --disconnected-after 5 --down-after {DOWN_AFTER} --merge-delay 10 {}",
+         --disconnected-after 5 --down-after {DOWN_AFTER} --merge-delay 10 \
+         --cluster-secret-optional=yes {}",
         address(host, META_PORT),
         scenario.replicas,
         scenario.regions,
@@ -137,7 +138,7 @@ fn store_flags(scenario: &Scenario, host: usize, zone: char) -> String {
          {RAFT_PORT} --labels zone={zone} --memory 256mb --disk-reserve 64mb \
          --raft-log-entries {} --raft-log-retention 0 --background-io-limit 0 \
          --snapshot-io-limit 0 --hibernate-after 3s --apply-threads 2 --packed-bytes {} \
-         --proxy {} {}",
+         --cluster-secret-optional=yes --protected-mode=no --proxy {} {}",
         scenario.log_entries,
         scenario.packed_bytes.iter().cycle().nth(host).unwrap_or(&0),
         if scenario.is_proxy { "yes" } else { "no" },

@@ -121,6 +121,10 @@ async fn run(config: Config) -> u8 {
             eprintln!("exiting because the metadata Raft group failed: {why}");
             STOPPED
         }
+        error = node.found_credentials() => {
+            eprintln!("{error}");
+            STOPPED
+        }
     };
     health::stopping();
     tracing::info!("shutting down");

@@ -132,8 +132,9 @@ options! {
         "Shared secret that authenticates stores, meta servers and tools to each other. Prefer \
          --cluster-secret-file: flags are visible in ps";
     cluster_secret_optional: bool = "cluster-secret-optional", CLUSTER, Boolean, "yes|no", "no",
-        "Send the cluster secret, but accept peers without it. Use it for the first of the two \
-         rolling restarts that add a secret to a cluster",
+        "Accept servers and tools without the cluster secret: anyone who reaches an internal port \
+         can then read every key. Use it on a trusted network, or for the first of the two rolling \
+         restarts that add a secret to a cluster",
         value_parser(parse_bool);
     disconnected_after: u64 = "disconnected-after", CLUSTER, Value, "TIME", "20",
         "Time without a heartbeat before a store is marked disconnected and gets no new replicas \

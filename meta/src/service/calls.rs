@@ -37,6 +37,7 @@ impl Meta for Arc<MetaService> {
         &self,
         request: Request<api::JoinRequest>,
     ) -> Result<Response<api::JoinReply>, Status> {
+        self.check_protection(&request).map_err(status)?;
         answer(self.join_store(request.into_inner()).await)
     }
 
@@ -44,6 +45,7 @@ impl Meta for Arc<MetaService> {
         &self,
         request: Request<api::HeartbeatRequest>,
     ) -> Result<Response<api::HeartbeatReply>, Status> {
+        self.check_protection(&request).map_err(status)?;
         let is_cross_slot = request.metadata().contains_key(api::CROSS_SLOT);
         answer(self.hear(request.into_inner(), is_cross_slot).await)
     }
@@ -66,7 +68,12 @@ impl Meta for Arc<MetaService> {
         let level_obstacles = self.level_obstacles(&records, level::MAX);
         let described =
             describe::describe(&self.registry, &records, &self.lead.lock(), settings, self.now());
-        Ok(Response::new(api::DescribeReply { supported_level, level_obstacles, ..described }))
+        Ok(Response::new(api::DescribeReply {
+            supported_level,
+            level_obstacles,
+            is_unprotected: self.registry.is_unprotected,
+            ..described
+        }))
     }
 
     async fn rules(
@@ -113,6 +120,18 @@ pub(super) fn refuse(why: impl Into<String>) -> MetaError {
 }
 
 impl MetaService {
+    /// Refuses a store that has a cluster secret, if this server has none. Anyone could join here
+    /// as a new store, and that one would send it replicas.
+    fn check_protection<T>(&self, request: &Request<T>) -> Result<(), MetaError> {
+        if self.registry.is_unprotected && request.metadata().contains_key("authorization") {
+            return Err(refuse(
+                "this store has a cluster secret, but the meta server has none; restart the meta \
+                 servers with the same --cluster-secret-file",
+            ));
+        }
+        Ok(())
+    }
+
     /// A store reports, and hears what it shall do.
     async fn hear(
         &self,

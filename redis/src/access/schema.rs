@@ -266,6 +266,12 @@ impl Schema {
             .then(|| Grant { confirmation, ..known.grant(OPEN_NAMESPACE, Proof::None) })
     }
 
+    /// Whether any password gets this grant, on a server that also admits clients without one.
+    pub(crate) fn is_anonymous(&self, grant: &Grant) -> bool {
+        let takes_any = grant.named_user().is_some_and(|user| user.takes_any_password);
+        grant.proof == Proof::None || takes_any && self.open().is_some()
+    }
+
     /// What a client may do that gives a user and a password, or a token; `None` if they are wrong.
     /// A token says all, so its user may have any name. The password is that of the user `default`,
     /// who may give any to a standalone server without a password.

@@ -12,6 +12,7 @@ pub(crate) struct Login {
     /// The user's id, and the name that AUTH was given.
     user: Mutex<Option<(u64, Box<str>)>>,
     needs_review: AtomicBool,
+    has_certificate: AtomicBool,
 }
 
 impl Login {
@@ -25,6 +26,15 @@ impl Login {
 
     pub(crate) fn name(&self) -> String {
         self.user.lock().as_ref().map_or(DEFAULT, |(_, name)| name).to_owned()
+    }
+
+    /// Notes that the TLS handshake has verified a certificate of the client.
+    pub(crate) fn note_certificate(&self) {
+        self.has_certificate.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_certificate(&self) -> bool {
+        self.has_certificate.load(Ordering::Relaxed)
     }
 
     /// Asks the connection to check its rights even if it waits. The caller must wake it.

@@ -27,6 +27,7 @@
 //! | `report` | what a heartbeat says |
 //! | [`membership`] | joining; what the store is then |
 //! | [`namespaces`] | who may come in |
+//! | `protection` | whether the store port needs a secret or TLS |
 //! | `catalog` | settings, users and function libraries, under a lease |
 //! | [`replicas`] | replicas that the routes give to this store, or take from it |
 //! | [`errands`] | steps for Regions that it leads |
@@ -42,6 +43,7 @@ pub mod membership;
 mod meta_servers;
 mod meter;
 pub mod namespaces;
+pub(crate) mod protection;
 pub mod replicas;
 mod report;
 pub mod routes;

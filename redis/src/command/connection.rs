@@ -13,6 +13,7 @@
 pub mod client;
 mod filter;
 pub(crate) mod others;
+pub(crate) mod protected;
 pub(crate) mod tracking;
 
 use std::time::Duration;
@@ -181,6 +182,7 @@ fn hello(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         authenticate(cx, "hello", user, password)?;
     }
     if !cx.session.is_authenticated() {
+        protected::check_anonymous(cx.host, cx.session)?;
         return Err(CommandError::custom(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
              HELLO AUTH <user> <pass> option can be used to authenticate the client and select \
@@ -260,6 +262,7 @@ fn authenticate(
         let text = "WRONGPASS invalid username-password pair or user is disabled.";
         return Err(CommandError::custom(text));
     };
+    protected::check_login(cx.host, cx.session, &grant)?;
     if !cx.session.client.try_set_tenant(grant.namespace) {
         // Commands that the client has sent already must not run in another namespace.
         cx.session.closing = true;
@@ -282,7 +285,8 @@ fn quit(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
 }
 
 fn reset(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
-    cx.session.reset(cx.host.schema().open());
+    let grant = protected::initial_grant(cx.host, &cx.session.client);
+    cx.session.reset(grant);
     Ok(Reply::simple("RESET"))
 }
 

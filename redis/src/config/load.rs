@@ -105,7 +105,9 @@ pub fn load_for(
     loaded.resolve_secrets(&table).map_err(ConfigError::of)?;
     let list = OPTIONS.iter().map(|option| setting(program, option, &loaded));
     let mut list = list.collect::<Result<Vec<_>, _>>()?;
-    let config = Config::of(read(&list).ok_or(ConfigError::Table)?);
+    let options = read(&list).ok_or(ConfigError::Table)?;
+    let is_protected_mode = options.protected_mode;
+    let config = Config::of(options);
     let port = list.iter().find(|setting| setting.option.name == "port");
     if config.port.or(config.redis_tls_port).is_none()
         && let Some(port) = port
@@ -117,7 +119,7 @@ pub fn load_for(
             allowed: "a port number, or off if --redis-tls-port is set".to_owned(),
         });
     }
-    let notes = [loaded.warnings, warnings(&config)].concat();
+    let notes = [loaded.warnings, warnings(&config, is_protected_mode)].concat();
     list.retain(|setting| program.has(setting.option));
     let settings = Settings { program, config, list, notes };
     Ok(if matches.get_flag(command_line::PRINT_CONFIG) {
@@ -188,14 +190,17 @@ fn setting(
 }
 
 /// Warnings about values that are allowed, but probably not intended.
-fn warnings(config: &Config) -> Vec<String> {
+fn warnings(config: &Config, is_protected_mode: bool) -> Vec<String> {
     let mut notes = Vec::new();
     if config.requirepass.is_empty() && config.bind.iter().any(|address| !address.is_loopback()) {
-        notes.push(
-            "listening on a non-loopback address without a password: anyone who can reach the port \
-             can read and write; set --requirepass-file"
-                .into(),
-        );
+        let consequence = match is_protected_mode {
+            true => "protected mode refuses other machines unless they log in",
+            false => "anyone who can reach the port can read and write",
+        };
+        notes.push(format!(
+            "listening on a non-loopback address without a password: {consequence}; set \
+             --requirepass-file"
+        ));
     }
     notes.extend(neokv_options::unexpanded_home_warning(&config.dir));
     notes.extend(password_warning(config));

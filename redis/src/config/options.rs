@@ -211,13 +211,16 @@ options! {
         "TCP port for Redis clients. 0 picks a free port, which the NEOKV_READY line reports; off \
          disables the port, so that clients must use --redis-tls-port.";
     bind: Vec<IpAddr> = "bind", Network, Addresses, "127.0.0.1", "bind",
-        "IP addresses to listen on for Redis clients. Set a password before binding to a \
-         non-loopback address.";
+        "IP addresses to listen on for Redis clients. Other machines also need a password; see \
+         --protected-mode.";
     requirepass: String = "requirepass", Network, Secret, "", "requirepass",
         "Password that clients must send with AUTH or HELLO. Empty disables authentication. Prefer \
          --requirepass-file: flags are visible in ps.";
     requirepass_file: Option<PathBuf> = "requirepass-file", Network, File, "", "requirepass-file",
         "File that contains the client password, on one line.";
+    protected_mode: bool = "protected-mode", Network, Flag, "yes", "protected-mode",
+        "Refuse clients that are not on loopback, unless they show a password, a token or a \
+         certificate. With no, anyone who reaches a server without a password can read and write.";
     maxclients: usize = "maxclients", Network,
         Count { min: 1, max: 1_000_000 }, "10000", "maxclients",
         "Maximum number of client connections. Further clients get an error and are disconnected.";
@@ -295,8 +298,9 @@ options! {
         "File with the cluster secret. A second line is accepted too. SIGHUP reloads it.";
     cluster_secret_optional: bool = "cluster-secret-optional", Cluster, Flag, "no",
         "cluster-secret-optional",
-        "Send the cluster secret, but accept peers without it. Use it for the first of the two \
-         rolling restarts that add a secret to a cluster.";
+        "Accept servers and tools without the cluster secret: anyone who reaches an internal port \
+         can then read every key. Use it on a trusted network, or for the first of the two rolling \
+         restarts that add a secret to a cluster.";
     tls_ca: Option<PathBuf> = "tls-ca", Cluster, File, "", "tls-ca",
         "CA certificate for traffic within the cluster, in PEM format. If set, connections between \
          stores and meta servers use mutual TLS.";

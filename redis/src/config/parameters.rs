@@ -123,7 +123,6 @@ parameters! {
     "min-replicas-to-write" or "min-slaves-to-write",
         Fixed("every write is acknowledged by a quorum of replicas"), "0";
     "no-appendfsync-on-rewrite", YesNo, "no";
-    "protected-mode", Fixed("restrict access with --bind and --requirepass"), "no";
     "rdb-save-incremental-fsync", YesNo, "yes";
     "rdbchecksum", YesNo, "yes";
     "rdbcompression", YesNo, "yes";

@@ -58,9 +58,11 @@ Examples:
                 "\
 Examples:
   neostore --meta 10.0.0.1:8010,10.0.0.2:8010,10.0.0.3:8010 \\
-      --bind 10.0.0.4 --store-bind 10.0.0.4 --dir /var/lib/neostore
+      --bind 10.0.0.4 --store-bind 10.0.0.4 --dir /var/lib/neostore \\
+      --cluster-secret-file /etc/neokv/secret --requirepass-file /etc/neokv/password
                                             join the cluster of these meta servers
-  redis-cli -c -h 10.0.0.4 -p 16379         connect to the cluster through any store
+  redis-cli -c -h 10.0.0.4 -p 16379 --askpass
+                                            connect to the cluster through any store
   neostore --print-config > neostore.toml   write a file with every option"
             }
         }

@@ -30,7 +30,7 @@ pub(super) fn hint(program: Program, name: &str) -> Option<String> {
         "maxmemory-clients" => format!("use {}", instead("client-output-buffer-limit")?),
         "client-query-buffer-limit" => format!("use {}", instead("proto-max-bulk-len")?),
         "tls-auth-clients" => format!("use {}", instead("redis-tls-ca")?),
-        "protected-mode" | "aclfile" | "user" => format!("use {}", instead("requirepass-file")?),
+        "aclfile" | "user" => format!("use {}", instead("requirepass-file")?),
         "cluster-announce-ip" | "cluster-announce-port" => format!("use {}", instead("advertise")?),
         "cluster-port" => format!("use {}", instead("store-port")?),
         "replicaof" | "slaveof" | "masterauth" | "cluster-config-file" => {

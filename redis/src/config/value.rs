@@ -62,7 +62,7 @@ pub enum OptionKind {
     },
     /// One of a few words.
     Word(&'static [Choice]),
-    /// Any text, printed back only where a client has shown that it knows it.
+    /// Any text, which is never printed back.
     Secret,
     /// Any text.
     Text,
@@ -257,7 +257,6 @@ impl OptionKind {
             }
             (_, OptionValue::Number(number)) => number.to_string(),
             (_, OptionValue::Addresses(addresses)) => join(addresses, " "),
-            (_, OptionValue::Secret(text)) => text.clone(),
             // In Redis, port 0 is no port.
             (_, OptionValue::Port(None)) => "0".to_owned(),
             _ => self.text(value),
@@ -481,10 +480,10 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_shows_only_to_config_get() {
+    fn a_secret_is_never_shown() {
         let value = OptionKind::Secret.parse("hush").expect("any text");
         assert_eq!(OptionKind::Secret.text(&value), "(hidden)");
-        assert_eq!(OptionKind::Secret.redis_text(&value), "hush");
+        assert_eq!(OptionKind::Secret.redis_text(&value), "(hidden)");
     }
 
     #[test]

@@ -44,6 +44,9 @@ const STALE: &str = "start with this store's most recent directory, or with an e
 const CLOCK_JUMP: &str = "correct the system clock; if it is already correct, start once with \
     --trust-clock, which also rewinds Region clocks that ran ahead";
 
+const SOCKET_PATH: &str =
+    "set --unixsocket to an unused path of at most 107 bytes, in a writable directory";
+
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -141,6 +144,12 @@ pub enum NodeError {
         /// The option that says how others reach it.
         option: &'static str,
     },
+    /// The port for other stores has neither a secret nor TLS, and needs one of them.
+    #[error("the store port has neither a cluster secret nor TLS, and {why}")]
+    UnprotectedPort {
+        /// Why it needs one.
+        why: &'static str,
+    },
     /// The port for other stores cannot be opened, or the certificates cannot be used.
     #[error(transparent)]
     Grpc(#[from] GrpcError),
@@ -212,6 +221,7 @@ impl NodeError {
             }
             NodeError::Stale { .. } | NodeError::FoundStale { .. } => STALE,
             NodeError::ClockJump { .. } => CLOCK_JUMP,
+            NodeError::UnprotectedPort { .. } => neokv_meta::ports::ADVICE,
             NodeError::Directory { source, .. } => match source {
                 EngineError::Locked { .. } => "stop the other process, or use a different --dir",
                 EngineError::FormatVersion { .. } => {
@@ -240,9 +250,7 @@ impl NodeError {
                  machine"
             }
             NodeError::SentinelPort(_) => "use a different --sentinel-port (0 picks a free one)",
-            NodeError::UnixSocket { .. } => {
-                "set --unixsocket to an unused path of at most 107 bytes, in a writable directory"
-            }
+            NodeError::UnixSocket { .. } => SOCKET_PATH,
             NodeError::NotSaved => "see the log for the cause, then start the server and send SAVE",
             NodeError::Metrics(_) => "use a different --metrics-bind address, or omit the option",
             NodeError::Tls(_) => {

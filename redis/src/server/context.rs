@@ -257,7 +257,7 @@ fn services(source: &ContextSource, schema: &Schema, shares: &Shares) -> Service
         peers: Peers::with_shares(store.config(), known, ways, shares),
         scripts: Scripts::of_tenants(shares, Arc::clone(&state.tenants)),
         pubsub: Arc::new(PubSub::new(shares)),
-        admin: Admin::new(shares, state),
+        admin: Admin::new(shares, state, settings.options().protected_mode),
         ..Services::default()
     };
     // Loading the options has checked the letters.

@@ -18,6 +18,7 @@ use super::remote::Origin;
 use super::request::Request;
 use super::responder::{Outcome, Responder, Words};
 use super::routing::Access;
+use crate::command::connection::protected;
 use crate::command::declare::{ReadHandler, ReadMode};
 use crate::process::identity;
 use crate::session::Session;
@@ -37,7 +38,7 @@ pub(crate) struct Exchange {
 
 impl Exchange {
     pub(crate) fn new(mut link: Link) -> Exchange {
-        let grant = link.context.schema.open();
+        let grant = protected::initial_grant(&*link.context, &link.client);
         link.set_authenticated(grant.is_some());
         Exchange {
             context: Arc::clone(&link.context),

@@ -85,11 +85,17 @@ impl Release {
             Node::Meta(_) => "neometa",
             Node::Store(_) => "neostore",
         };
-        let program = match Release::previous_folder().filter(|_| self == Release::Previous) {
+        let previous = Release::previous_folder().filter(|_| self == Release::Previous);
+        let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+        // In a sandbox, clients are on another machine. The previous release lacks the option.
+        if previous.is_none() && node.store().is_some() && !place.ip.is_loopback() {
+            arguments.push("--protected-mode=no");
+        }
+        let program = match previous {
             Some(folder) => folder.join(name),
             None => built_binary(name)?,
         };
-        Ok((place.command(program.into()), arguments.iter().map(String::as_str).collect()))
+        Ok((place.command(program.into()), arguments))
     }
 }
 

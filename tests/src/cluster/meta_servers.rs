@@ -45,6 +45,7 @@ fn start_one(
         arguments.extend([format!("--advertise={address}"), format!("--listen={listen}")]);
     }
     arguments.extend(options.has_zones.then(|| "--labels=zone".to_owned()));
+    arguments.extend(options.open_ports());
     arguments.extend(options.meta_arguments.iter().cloned());
     Member::start(Node::Meta(number), zone, options.release, place, address, arguments)
 }

@@ -113,6 +113,15 @@ impl Default for Options {
     }
 }
 
+impl Options {
+    /// The argument that keeps the internal ports open, unless they have a secret or TLS. Members
+    /// in a sandbox need it to start, and all others to take users and tokens.
+    fn open_ports(&self) -> Option<String> {
+        let is_protected = self.secret.is_some() || self.tls.is_some();
+        (!is_protected).then(|| "--cluster-secret-optional=yes".to_owned())
+    }
+}
+
 /// A running cluster. Stores are named by their numbers in the order of their first starts, from 0.
 pub struct Cluster {
     options: Options,
@@ -176,7 +185,7 @@ impl Cluster {
             format!("--store-bind={}", place.ip),
             format!("--store-advertise={host}:{store_port}"),
         ];
-        Ok([&own[..], &self.options.store_arguments].concat())
+        Ok([&own[..], self.options.open_ports().as_slice(), &self.options.store_arguments].concat())
     }
 
     /// How many stores were ever started.

@@ -13,11 +13,13 @@ use neokv_tests::process::{Server, built_binary};
 
 use crate::support::{ask, until};
 
+const SECRET: &str = "--cluster-secret=s3cret";
+
 /// Starts a command line at a place, and does not wait until it serves.
 fn spawn(place: &Place, dir: &Path, line: &str) -> Server {
     let words = Vec::from_iter(line.split(' '));
     let command = place.command(built_binary(words[0]).unwrap().into());
-    Server::spawn_member(command, &words[1..], dir).unwrap()
+    Server::spawn_member(command, &[&words[1..], &[SECRET]].concat(), dir).unwrap()
 }
 
 /// Starts the only meta server of a cluster that has one store.
@@ -99,7 +101,7 @@ fn a_cluster_forms_and_tools_work_with_a_slow_name_server() {
 
     let neoctl = |line: &str| {
         let mut command = Command::new(built_binary("neoctl").unwrap());
-        command.args(["--meta", &metas]).args(line.split(' ')).output().unwrap()
+        command.args(["--meta", &metas, SECRET]).args(line.split(' ')).output().unwrap()
     };
     until("all servers are healthy", || neoctl("status").status.success());
     let compared = neoctl("region consistency");

@@ -80,6 +80,8 @@ mod permissions;
 #[cfg(test)]
 mod planted;
 #[cfg(test)]
+mod ports;
+#[cfg(test)]
 mod prefetch;
 #[cfg(test)]
 mod prometheus;

@@ -335,7 +335,9 @@ fn check_cluster(sample: &str) {
     let mut servers = Vec::new();
     for (name, line) in expected["commands"].as_object().unwrap() {
         let words = line.as_array().unwrap().iter().map(|word| word.as_str().unwrap());
-        let words: Vec<&str> = words.filter(|word| *word != "--dir" && word != name).collect();
+        let mut words: Vec<&str> = words.filter(|word| *word != "--dir" && word != name).collect();
+        // The samples have had users since format 5, and those need protected internal ports.
+        words.extend(expected.get("replies").map(|_| "--cluster-secret=sample"));
         let program = built_binary(words[0]).unwrap();
         let data = dir.path().join(name);
         servers.push(start_within_retention(program, &words[1..], &data));

@@ -8,12 +8,15 @@
 //!
 //! The exceptions are `notify-keyspace-events`, which programs set when they start, the options of
 //! the change journal, and the tuning parameters. From format level 5 they go into the catalog, and
-//! so reach every store and survive restarts. `bind` can gain loopback addresses and `loglevel` can
-//! change, on this node and until it restarts.
+//! so reach every store and survive restarts. `bind` can gain loopback addresses, and `loglevel`
+//! and `protected-mode` can change, on this node and until it restarts.
+//!
+//! GET hides passwords and secrets. A user who may read settings must not gain other rights by it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,6 +49,8 @@ const BUFFER_LIMIT: &str = "client-output-buffer-limit";
 const BIND: &str = "bind";
 
 const LOG_LEVEL: &str = "loglevel";
+
+const PROTECTED_MODE: &str = "protected-mode";
 
 /// Redis's names of the log levels that have another name here.
 const REDIS_LEVELS: [(&str, Level); 3] =
@@ -112,9 +117,9 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     }
     let changes = Configuration::of(cx.host).changes(args::rest(args, 2))?;
     let (services, copy) = (cx.host.services(), cx.host.schema().catalog());
-    let set_log_level = log_level_setter(cx, args::rest(args, 2));
+    let set_local = local_setter(cx, args::rest(args, 2));
     if changes.is_empty() {
-        return set_log_level();
+        return set_local();
     }
     if services.level.get() < catalog::LEVEL || !copy.is_open() {
         apply_settings(cx.host, &changes);
@@ -123,7 +128,7 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         if has_events && services.level.get() >= level::APPLICATIONS {
             cx.session.broadcast = Some(Notice::SelectEvents(services.events.get()));
         }
-        return set_log_level();
+        return set_local();
     }
     let is_kept = {
         let (mut known, before) = (Catalog::clone(&copy.current()), copy.current());
@@ -144,26 +149,40 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
                 if let Some(feed) = feed {
                     feed.settle().await;
                 }
-                set_log_level()
+                set_local()
             }
             // A program that sets the same at every start must start without the meta servers.
-            Err(_) if is_kept => set_log_level(),
+            Err(_) if is_kept => set_local(),
             Err(why) => Err(CommandError::custom(format!("ERR CONFIG SET failed - {why}"))),
         }
     })
 }
 
-/// The last step of CONFIG SET, after all other changes have succeeded.
-fn log_level_setter(cx: &SessionCx<'_>, pairs: &Args) -> impl FnOnce() -> CommandResult + use<> {
+/// The last step of CONFIG SET, after all other changes have succeeded: those of this node alone.
+fn local_setter(cx: &SessionCx<'_>, pairs: &Args) -> impl FnOnce() -> CommandResult + use<> {
     let asked = args::pairs(pairs, 0).find(|(name, _)| args::is(name, LOG_LEVEL));
     let level =
         asked.and_then(|(_, value)| log_level(value)).filter(|_| logging::level().is_some());
+    let asked = args::pairs(pairs, 0).find(|(name, _)| args::is(name, PROTECTED_MODE));
+    let protection = asked.and_then(|(_, value)| yes_or_no(value));
+    let is_protected_mode = Arc::clone(&cx.host.services().admin.is_protected_mode);
     let actor = audit::actor(cx.session);
     move || {
         let by = format!("{} at {}", actor.name, actor.address);
         let set = level.map_or(Ok(()), |level| logging::set_level(level, &by));
-        set.map(|()| Reply::Ok).map_err(|why| failed(LOG_LEVEL.as_bytes(), &why))
+        set.map_err(|why| failed(LOG_LEVEL.as_bytes(), &why))?;
+        if let Some(is_on) = protection
+            && is_protected_mode.swap(is_on, Ordering::Relaxed) != is_on
+        {
+            tracing::warn!(is_on, by, "protected mode changed");
+        }
+        Ok(Reply::Ok)
     }
+}
+
+fn yes_or_no(word: &[u8]) -> Option<bool> {
+    let mut words = [("yes", true), ("no", false)].into_iter();
+    words.find(|(known, _)| args::is(word, known)).map(|(_, is_yes)| is_yes)
 }
 
 fn log_level(name: &[u8]) -> Option<Level> {
@@ -177,11 +196,11 @@ pub(crate) fn apply_settings(host: &dyn Host, catalog: &Catalog) {
     crate::command::admin::apply_parameters(host);
 }
 
-/// Whether a word of CONFIG SET follows a name that suggests a password or a token.
+/// Whether a word of CONFIG SET follows a name that suggests a password, a token or a secret.
 fn follows_secret_name(args: &Args, at: usize) -> bool {
     let name = args.get(at.saturating_sub(1)).filter(|_| at > 2).map(|it| it.to_ascii_lowercase());
     let name = String::from_utf8_lossy(name.as_deref().unwrap_or_default());
-    ["pass", "auth", "token"].iter().any(|part| name.contains(part))
+    ["pass", "auth", "token", "secret"].iter().any(|part| name.contains(part))
 }
 
 fn reset_stat(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
@@ -268,6 +287,9 @@ impl<'a> Configuration<'a> {
             // A script that copies `dump.rdb` has its own working directory.
             ("dir", OptionValue::Path(dir)) => {
                 OptionValue::Path(std::path::absolute(dir).unwrap_or_else(|_| dir.clone()))
+            }
+            (PROTECTED_MODE, _) => {
+                OptionValue::Flag(self.services.admin.is_protected_mode.load(Ordering::Relaxed))
             }
             (SIZE, _) => OptionValue::Number(self.services.feed().max_bytes()),
             (BIND, OptionValue::Addresses(bound)) => {
@@ -378,6 +400,10 @@ impl<'a> Configuration<'a> {
             let why = "argument must be one of error, warn, info, debug or trace";
             return log_level(value).map(|_| None).ok_or_else(|| failed(name, why));
         }
+        if args::is(name, PROTECTED_MODE) {
+            let why = "argument must be 'yes' or 'no'";
+            return yes_or_no(value).map(|_| None).ok_or_else(|| failed(name, why));
+        }
         if let Some(setting) = self.option(name) {
             let option = setting.option;
             let is_same = match (option.name, self.value(setting)) {
@@ -385,6 +411,10 @@ impl<'a> Configuration<'a> {
                     is_buffer_limit(&text, hard).map_err(|why| failed(name, why))?
                 }
                 ("dir", _) if option.kind.parse(&text).as_ref() == Some(&setting.value) => true,
+                // A program may set what GET has shown.
+                (_, value @ OptionValue::Secret(_)) if option.kind.text(&value) == text => true,
+                // An OK would confirm a guess, which no other command of this port does.
+                ("cluster-secret", _) => false,
                 (_, value) => option.kind.parse(&text) == Some(value),
             };
             if is_same {

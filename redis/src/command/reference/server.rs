@@ -94,7 +94,11 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "Only a standalone server [writes an RDB file](backup.md#bgsave), and only when it is told \
          to. `SAVE` holds up no other client, and a failure does not stop writes.",
     ),
-    ("config|get", "Returns NeoKV's options and a subset of Redis's parameters."),
+    (
+        "config|get",
+        "Returns NeoKV's options and a subset of Redis's parameters. A password or secret that is \
+         set appears as `(hidden)`.",
+    ),
     (
         "config|set",
         "Only [some parameters](applications.md#settings) can be changed, and their values are \

@@ -18,6 +18,7 @@ use neokv_resp::Protocol;
 
 use crate::access::schema::LOADING;
 use crate::command::acl::check::{NOT_FOR_TENANTS, authorize, is_available};
+use crate::command::connection::protected;
 use crate::command::declare::{CommandGroup, Flag, NotFound, Role};
 use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler, args, nested, sentinel, table};
@@ -159,7 +160,7 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
     // A wrong number of arguments is refused before a missing password, as in Redis.
     command.check_arity(args).map_err(|error| refuse(error.to_string()))?;
     if !session.is_authenticated() && !command.has(Flag::NoAuth) {
-        return Err(refuse(NOAUTH.to_owned()));
+        return Err(refuse(not_logged_in(state, session)));
     }
     if !is_available(command, session.namespace()) {
         return Err(refuse(format!("NOPERM {NOT_FOR_TENANTS}")));
@@ -205,6 +206,13 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
         begun?;
     }
     Ok(Call { command, position })
+}
+
+/// The reply to a client without a grant.
+#[cold]
+fn not_logged_in(state: ServerState<'_>, session: &mut Session) -> String {
+    let denied = state.host.and_then(|host| protected::check_anonymous(host, session).err());
+    denied.map_or_else(|| NOAUTH.to_owned(), |error| error.to_string())
 }
 
 #[inline]

@@ -332,6 +332,9 @@ async fn serve(
         (Ok(stream), Some(tls)) => encrypt(&tls, stream, &client).await,
         (Err(error), _) => Err(error),
     };
+    if matches!(&stream, Ok(Stream::Tls(tls)) if tls.get_ref().1.peer_certificates().is_some()) {
+        client.login.note_certificate();
+    }
     match stream {
         Ok(stream) => super::serve(context, stream, client).await,
         Err(error) => {

@@ -11,6 +11,8 @@ mod saves;
 mod slow_log;
 mod spikes;
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -36,6 +38,8 @@ pub struct Admin {
     pub(crate) large_replies: CommandLog,
     pub(crate) spikes: Spikes,
     pub(crate) loopback: Loopback,
+    /// `--protected-mode`, or what CONFIG SET has made of it.
+    pub(crate) is_protected_mode: Arc<AtomicBool>,
     pub(crate) denials: crate::access::acl::DenialLog,
     pub(crate) pause: Pause,
     pub(crate) keyspace: KeyspaceStats,
@@ -49,12 +53,13 @@ pub struct Admin {
 
 impl Admin {
     /// With the default thresholds. The three logs divide one share of the memory.
-    pub(crate) fn new(shares: &Shares, state: State) -> Admin {
+    pub(crate) fn new(shares: &Shares, state: State, is_protected_mode: bool) -> Admin {
         let eighth = shares.slow_log / 8;
         Admin {
             slow_log: CommandLog::new(6 * eighth, Some(10_000)),
             large_requests: CommandLog::new(eighth, None),
             large_replies: CommandLog::new(eighth, None),
+            is_protected_mode: Arc::new(is_protected_mode.into()),
             state,
             ..Admin::default()
         }

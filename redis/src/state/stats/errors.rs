@@ -16,6 +16,7 @@ pub(crate) const PUBLIC_CODES: &[&str] = &[
     "CHANGESLOST",
     "CLUSTERDOWN",
     "CROSSSLOT",
+    "DENIED",
     "ERR",
     "EXECABORT",
     "INVALIDOBJ",

@@ -46,9 +46,10 @@ fn a_manifest_of_release_0_1_2_is_reported_if_its_source_had_a_catalog() {
 fn a_server_that_is_named_by_its_address_is_backed_up_with_its_users() {
     let folder = tempfile::tempdir().unwrap();
     let (location, dir) = (path(folder.path(), "backups"), path(folder.path(), "restored"));
+    let secret = "--cluster-secret=s3cret";
     let [raft, api, port] = [(); 3].map(|()| free_port().unwrap());
     let start = |program, line: String| {
-        let words: Vec<&str> = line.split(' ').collect();
+        let words: Vec<&str> = line.split(' ').chain([secret]).collect();
         Server::member(vec![built_binary(program).unwrap().into()], &[], &words, None).unwrap()
     };
     let addresses = format!("--member=1=127.0.0.1:{raft} --bind=127.0.0.1:{api}");
@@ -57,7 +58,7 @@ fn a_server_that_is_named_by_its_address_is_backed_up_with_its_users() {
     for line in ["SET key value", "ACL SETUSER ada on >green"] {
         say(&mut store.connect().unwrap(), line);
     }
-    run(&format!("--server 127.0.0.1:{port} backup create {location} {PATIENT}"));
+    run(&format!("--server 127.0.0.1:{port} {secret} backup create {location} {PATIENT}"));
     run(&format!("--dir {dir} restore {location} -w"));
     let restored = Server::neokv_in(dir.as_ref(), &[]).unwrap();
     assert_eq!(ask(&mut restored.connect().unwrap(), "AUTH ada green"), "OK");
