@@ -46,6 +46,8 @@ pub(super) struct Gauges {
     pub received: AtomicU64,
     pub done: AtomicU64,
     pub writes: AtomicU64,
+    /// Whether the source has answered the PSYNC of the current link.
+    pub is_answered: AtomicBool,
     pub is_following: AtomicBool,
     pub is_reconnecting: AtomicBool,
 }
@@ -109,6 +111,7 @@ impl<'a> Link<'a> {
         gauges.applied.store(0, Ordering::Relaxed);
         gauges.received.store(0, Ordering::Relaxed);
         gauges.done.store(0, Ordering::Relaxed);
+        gauges.is_answered.store(false, Ordering::Relaxed);
         let shared = (Arc::clone(&spool), Arc::clone(gauges));
         let receiver = std::thread::spawn(move || {
             let (spool, gauges) = shared;
@@ -137,6 +140,7 @@ impl<'a> Link<'a> {
     /// Reads the reply to PSYNC.
     pub(super) fn start(&mut self) -> Result<Start, MigrateError> {
         let line = self.line()?;
+        self.gauges.is_answered.store(true, Ordering::Relaxed);
         let is_id = |id: &str| !id.is_empty() && id.bytes().all(|it| it.is_ascii_alphanumeric());
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["+FULLRESYNC", id, offset, ..]
@@ -252,7 +256,10 @@ fn receive(connection: &mut Connection, spool: &Spool, gauges: &Gauges) -> Resul
     let mut acknowledged = (0, Instant::now());
     while !spool.is_closed() {
         let applied = reported(gauges.applied.load(Ordering::Relaxed));
-        if applied != acknowledged.0 || acknowledged.1.elapsed() >= ACK_INTERVAL {
+        let is_due = applied != acknowledged.0 || acknowledged.1.elapsed() >= ACK_INTERVAL;
+        // A source begins a snapshot only once its replica has been silent for
+        // `repl-diskless-sync-delay`, and answers PSYNC then.
+        if is_due && gauges.is_answered.load(Ordering::Relaxed) {
             // After a failure, what the source has sent before can still be read.
             let _closed = connection.send(&["REPLCONF", "ACK", &applied.to_string()]);
             acknowledged = (applied, Instant::now());
