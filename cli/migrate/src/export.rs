@@ -23,8 +23,8 @@ pub struct Written {
     pub expired: u64,
     /// The size of the file.
     pub bytes: u64,
-    /// Whether a hash field expires, so that only Valkey loads the file.
-    pub has_field_expiry: bool,
+    /// The RDB version, which decides who loads the file.
+    pub version: u16,
 }
 
 /// Writes a file under a temporary name, and renames it once it is complete and synced.
@@ -63,6 +63,8 @@ pub struct Job<'a> {
     /// Whether keys and fields past their deadlines are written too. The change feed needs them: a
     /// request that began before a deadline may still extend it.
     pub keeps_expired: bool,
+    /// Whether only this program reads the data, so that any RDB version will do.
+    pub is_internal: bool,
 }
 
 impl Job<'_> {
@@ -80,9 +82,13 @@ impl Job<'_> {
         let now_ms = |source: &Source| if self.keeps_expired { 0 } else { source.read_at_ms };
         let mut sink = Metered { sink, status: Status::new(progress), bytes: 0 };
         let mut export = Export::new(&mut sink, self.databases.clone());
-        for (source, slots) in self.parts {
-            let surveyed = export.survey(&Rows(source), *slots, now_ms(source));
-            surveyed.map_err(|error| self.failed(error))?;
+        if self.is_internal {
+            export.require_redis_8_8().map_err(|error| self.failed(error))?;
+        } else {
+            for (source, slots) in self.parts {
+                let surveyed = export.survey(&Rows(source), *slots, now_ms(source));
+                surveyed.map_err(|error| self.failed(error))?;
+            }
         }
         for (source, slots) in self.parts {
             let added = export.add(&Rows(source), *slots, now_ms(source));
@@ -96,7 +102,7 @@ impl Job<'_> {
             keys: counts.keys,
             expired: counts.expired,
             bytes: sink.bytes,
-            has_field_expiry: counts.has_field_expiry,
+            version: counts.version,
         })
     }
 

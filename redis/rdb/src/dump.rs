@@ -5,7 +5,8 @@ use crate::decode::{self, Encoding, unsupported};
 use crate::encode::Encoder;
 use crate::error::Error;
 use crate::format::{
-    REDIS_8_6_VERSION, VALKEY_VERSION, VERSION, check_version, is_since, opcodes, types,
+    REDIS_8_6_VERSION, REDIS_8_8_VERSION, VALKEY_VERSION, VERSION, check_version, is_since,
+    opcodes, types,
 };
 use crate::input::Input;
 use crate::value::{Difference, Element, StreamInfo, Unsupported, ValueType};
@@ -216,7 +217,13 @@ impl DumpBuilder {
         let mut head = vec![encoder.type_byte()];
         encoder.put_count(encoder.size, None, &mut head);
         payload.splice(..0, head);
-        let version = if encoder.has_field_expiry { VALKEY_VERSION } else { VERSION };
+        let version = if encoder.stream.needs_redis_8_8 {
+            REDIS_8_8_VERSION
+        } else if encoder.has_field_expiry {
+            VALKEY_VERSION
+        } else {
+            VERSION
+        };
         payload.extend_from_slice(&version.to_le_bytes());
         let checksum = CRC.checksum(&payload);
         payload.extend_from_slice(&checksum.to_le_bytes());

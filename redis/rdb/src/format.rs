@@ -12,12 +12,16 @@ pub(crate) const VALKEY_VERSION: u16 = 80;
 pub(crate) const VALKEY_MAGIC: &[u8] = b"VALKEY080";
 /// What a file of Redis 7.4 begins with: the first version of Redis that has field expiry.
 pub(crate) const REDIS_7_4_MAGIC: &[u8] = b"REDIS0012";
+/// The version of such a file.
+pub(crate) const REDIS_7_4_VERSION: u16 = 12;
 /// Files end with a checksum from this version on.
 pub(crate) const CHECKSUM_VERSION: u16 = 5;
 /// Redis 8.6 adds idempotent producers to streams, and module metadata to keys.
 pub(crate) const REDIS_8_6_VERSION: u16 = 13;
 /// Redis 8.8 adds XNACK and arrays.
 pub(crate) const REDIS_8_8_VERSION: u16 = 14;
+/// What a file of that version begins with.
+pub(crate) const REDIS_8_8_MAGIC: &[u8] = b"REDIS0014";
 
 /// Whether a version is this one of Redis, or a later one.
 pub(crate) fn is_since(version: u16, first: u16) -> bool {
@@ -102,6 +106,18 @@ pub(crate) fn back_pointer_bytes(length: usize) -> usize {
         2_097_151..268_435_455 => 4,
         _ => 5,
     }
+}
+
+/// Whether a stream entry with these fields and values can be written only for Redis 8.8 or later.
+///
+/// Redis 8.8 and Valkey 9.1 shortened the back pointer of listpack items of three lengths. Every
+/// server loads the form that it does not know, and crashes when it reads the entry. No bytes
+/// satisfy both kinds, and Valkey kept its RDB version. So only version 14 keeps the wrong
+/// readers out.
+#[must_use]
+pub fn needs_redis_8_8(words: &[&[u8]]) -> bool {
+    // With the five bytes of their encoding, these fill two, three or four times seven bits.
+    words.iter().any(|word| matches!(word.len(), 16_378 | 2_097_146 | 268_435_450))
 }
 
 /// The value of a module: the id of its type, tagged fields, and an end.

@@ -31,7 +31,8 @@
 //! It reads RDB versions 1 to 14 (Redis up to 8.8, Valkey up to 8) and 80 (Valkey 9), and writes
 //! version 10, which Redis 7.0 and everything later loads. Version 10 cannot hold the expiry of
 //! hash fields, so a payload or file that has any gets version 80. The methods that end in
-//! `with_expiry` carry those times.
+//! `with_expiry` carry those times. One with a stream entry that [`needs_redis_8_8`] gets
+//! version 14.
 //!
 //! # Limits
 //!
@@ -88,6 +89,7 @@ mod writer;
 pub use compat::{Key, Kind, Record};
 pub use dump::{Dump, DumpBuilder};
 pub use error::Error;
+pub use format::needs_redis_8_8;
 pub use libraries::{dump_libraries, parse_libraries};
 pub use reader::{Item, Reader};
 pub use value::{

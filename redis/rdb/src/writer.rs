@@ -5,9 +5,14 @@ use std::io::Write;
 use crate::checksum::{BUFFER_BYTES, CRC, Digest};
 use crate::encode::{Encoder, put_length, put_string, put_time};
 use crate::error::{Error, Result};
-use crate::format::{MAGIC, REDIS_7_4_MAGIC, VALKEY_MAGIC, opcodes};
+use crate::format::{
+    MAGIC, REDIS_7_4_MAGIC, REDIS_7_4_VERSION, REDIS_8_8_MAGIC, REDIS_8_8_VERSION, VALKEY_MAGIC,
+    VALKEY_VERSION, VERSION, opcodes,
+};
 use crate::libraries::put_library;
 use crate::value::{Element, KeyHead};
+
+const TOO_LATE: Error = Error::Invalid("the file was begun in a version that cannot hold it");
 
 /// A writer of an RDB file. It buffers. Keys may come in any order, also across databases.
 pub struct Writer<W> {
@@ -18,7 +23,7 @@ pub struct Writer<W> {
     flushed: u64,
     database: Option<u64>,
     value: Option<OpenValue>,
-    allows_field_expiry: bool,
+    version: u16,
     is_for_redis: bool,
 }
 
@@ -39,7 +44,7 @@ impl<W: Write> Writer<W> {
             flushed: 0,
             database: None,
             value: None,
-            allows_field_expiry: false,
+            version: VERSION,
             is_for_redis: false,
         }
     }
@@ -55,14 +60,39 @@ impl<W: Write> Writer<W> {
     /// # Errors
     /// The header has gone to the sink already. Call this before writing anything.
     pub fn allow_field_expiry(&mut self) -> Result<()> {
-        if !self.allows_field_expiry {
-            let header = self.buffer.get_mut(..VALKEY_MAGIC.len()).filter(|_| self.flushed == 0);
-            let late = Error::Invalid("the file was begun in a version without field expiry");
-            let magic = if self.is_for_redis { REDIS_7_4_MAGIC } else { VALKEY_MAGIC };
-            header.ok_or(late)?.copy_from_slice(magic);
-            self.allows_field_expiry = true;
+        match self.version {
+            VERSION if self.is_for_redis => self.set_version(REDIS_7_4_VERSION, REDIS_7_4_MAGIC),
+            VERSION => self.set_version(VALKEY_VERSION, VALKEY_MAGIC),
+            _ => Ok(()),
         }
+    }
+
+    /// Makes the file one of Redis 8.8, which can hold field expiry and entries that
+    /// [need that release](crate::needs_redis_8_8). Earlier releases and Valkey do not load it.
+    ///
+    /// # Errors
+    /// It is too late. Call this before writing anything.
+    pub fn require_redis_8_8(&mut self) -> Result<()> {
+        match self.version {
+            REDIS_8_8_VERSION => return Ok(()),
+            // A hash may have been written in the encoding of Valkey.
+            VALKEY_VERSION if self.database.is_some() => return Err(TOO_LATE),
+            _ => self.set_version(REDIS_8_8_VERSION, REDIS_8_8_MAGIC)?,
+        }
+        self.is_for_redis = true;
         Ok(())
+    }
+
+    fn set_version(&mut self, version: u16, magic: &[u8]) -> Result<()> {
+        let header = self.buffer.get_mut(..magic.len()).filter(|_| self.flushed == 0);
+        header.ok_or(TOO_LATE)?.copy_from_slice(magic);
+        self.version = version;
+        Ok(())
+    }
+
+    /// The RDB version that the file has so far.
+    pub fn version(&self) -> u16 {
+        self.version
     }
 
     /// How many bytes the file has so far.
@@ -108,7 +138,8 @@ impl<W: Write> Writer<W> {
     /// Adds an element to the value of the latest key.
     ///
     /// # Errors
-    /// The element does not fit there, or the sink fails.
+    /// The element does not fit there, or the sink fails. Also if the element needs
+    /// [`Writer::require_redis_8_8`], and it is too late for that.
     pub fn push(&mut self, element: Element<'_>) -> Result<()> {
         self.push_with_expiry(element, None)
     }
@@ -123,6 +154,9 @@ impl<W: Write> Writer<W> {
             value.encoder.put_count(value.announced, Some(&element), &mut self.buffer);
         }
         value.encoder.push_with_expiry(element, expire_ms, &mut self.buffer)?;
+        if value.encoder.stream.needs_redis_8_8 {
+            self.require_redis_8_8()?;
+        }
         self.flush_from(BUFFER_BYTES)
     }
 

@@ -96,7 +96,15 @@ pub(super) fn each_key(
     keyspace.read(|parts| {
         let (place, databases) = ("the source".to_owned(), scope.databases.clone());
         let file = Path::new("a pipe");
-        let job = Job { file, place, parts, databases, libraries: &[], keeps_expired: true };
+        let job = Job {
+            file,
+            place,
+            parts,
+            databases,
+            libraries: &[],
+            keeps_expired: true,
+            is_internal: true,
+        };
         std::thread::scope(|threads| {
             let writer = threads.spawn(move || job.write(&mut output, &mut Vec::new()));
             let visited = read();

@@ -43,7 +43,7 @@ struct Exported {
     #[serde(skip_serializing_if = "Option::is_none")]
     feed_id: Option<String>,
     #[serde(skip)]
-    is_for_valkey: bool,
+    version: u16,
 }
 
 pub(super) fn run(
@@ -67,7 +67,15 @@ pub(super) fn run(
     let place = args.target.place();
     let written = keyspace.read(|parts| {
         let keeps_expired = feed_id.is_some();
-        let job = Job { file, place, parts, databases, libraries: &libraries, keeps_expired };
+        let job = Job {
+            file,
+            place,
+            parts,
+            databases,
+            libraries: &libraries,
+            keeps_expired,
+            is_internal: false,
+        };
         let progress = &mut Stderr::new(environment.stderr, environment.stderr_is_terminal);
         if args.guard.dry_run {
             job.write(&mut io::sink(), progress)
@@ -86,7 +94,7 @@ pub(super) fn run(
         libraries: Number(libraries.len() as u64),
         bytes: Number(written.bytes),
         feed_id: feed_id.map(|id| id.to_string()),
-        is_for_valkey: written.has_field_expiry,
+        version: written.version,
     };
     if is_stdout {
         let (keys, size) = (exported.keys, Size(exported.bytes.0));
@@ -150,9 +158,10 @@ impl Answer for Exported {
     const SCHEMA: &'static str = "export";
 
     fn page(&self, page: &mut Page) {
-        let version = match self.is_for_valkey {
-            true => "RDB version 80, for field expiry; Redis does not load it",
-            false => "RDB version 10",
+        let version = match self.version {
+            80 => "RDB version 80, for field expiry; Redis does not load it",
+            14 => "RDB version 14, for a stream entry; it needs Redis 8.8 or later",
+            _ => "RDB version 10",
         };
         let mut facts = vec![
             ("file", self.file.clone(), ""),

@@ -8,9 +8,11 @@
 //!
 //! A hash with expiring fields takes scans of its own, in step 2.
 //!
-//! The file therefore has its keys in no useful order, which RDB allows.
+//! The file therefore has its keys in no useful order, which RDB allows. Its version comes first
+//! and depends on the data, so a survey precedes these steps.
 
 mod expiring;
+mod streams;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -88,8 +90,8 @@ pub struct Exported {
     pub keys: u64,
     /// Keys that were left out because they had expired.
     pub expired: u64,
-    /// Whether hashes have expiring fields, so that the file has the version of Valkey 9.
-    pub has_field_expiry: bool,
+    /// The RDB version of the file.
+    pub version: u16,
 }
 
 /// An RDB file that is being written.
@@ -150,6 +152,31 @@ impl<W: Write> Export<W> {
         Export { writer, databases, counts: Exported::default(), is_surveyed: false }
     }
 
+    /// Gives the file a version that can hold the keys of these slots. [`Export::add`] does this
+    /// for the first slots; with several sources, call it for each before writing anything.
+    ///
+    /// # Errors
+    /// See [`ExportError`].
+    pub fn survey(
+        &mut self,
+        source: &dyn RowSource,
+        slots: SlotRange,
+        now_ms: u64,
+    ) -> Result<(), ExportError> {
+        self.is_surveyed = true;
+        self.survey_streams(source, slots, now_ms)?;
+        self.survey_hashes(source, slots, now_ms)
+    }
+
+    /// Gives the file the version of Redis 8.8, which holds any data and so needs no survey.
+    ///
+    /// # Errors
+    /// Something has been written already.
+    pub fn require_redis_8_8(&mut self) -> Result<(), ExportError> {
+        self.is_surveyed = true;
+        Ok(self.writer.require_redis_8_8()?)
+    }
+
     /// Writes the source of a function library.
     ///
     /// # Errors
@@ -194,8 +221,9 @@ impl<W: Write> Export<W> {
     /// # Errors
     /// The sink fails.
     pub fn finish(self) -> Result<Exported, ExportError> {
+        let version = self.writer.version();
         self.writer.finish()?;
-        Ok(self.counts)
+        Ok(Exported { version, ..self.counts })
     }
 
     /// Fills a batch. Returns where the next one begins.

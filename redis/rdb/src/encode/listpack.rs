@@ -2,7 +2,6 @@
 
 use super::put_length;
 use crate::error::{Error, Result};
-use crate::format::back_pointer_bytes;
 
 /// The total length, the count and the end marker.
 const FRAME_BYTES: usize = 7;
@@ -42,7 +41,8 @@ impl Listpack {
         self.bytes.extend_from_slice(data);
         let length = encoding.len().saturating_add(data.len());
         // Seven bits per byte, the highest first. All bytes but the first have their top bit set.
-        let shifts = (0..35).step_by(7).take(back_pointer_bytes(length)).rev();
+        // The shortest form is that of Redis 8.8; see `needs_redis_8_8`.
+        let shifts = [28, 21, 14, 7, 0].into_iter().skip_while(|shift| length >> shift == 0);
         self.bytes.extend(shifts.enumerate().map(|(at, shift)| {
             let [low, ..] = (length >> shift).to_le_bytes();
             if at == 0 { low & 0x7f } else { low | 0x80 }

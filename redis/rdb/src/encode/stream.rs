@@ -8,7 +8,7 @@ use std::mem;
 use super::listpack::Listpack;
 use super::{put_length, put_string, put_time};
 use crate::error::{Error, Result};
-use crate::format::ENTRY_SAME_FIELDS;
+use crate::format::{ENTRY_SAME_FIELDS, needs_redis_8_8};
 use crate::value::{Element, Group, Id, StreamInfo};
 
 /// The defaults of Redis for the size of a node.
@@ -27,6 +27,8 @@ pub(crate) struct StreamEncoder {
     pub last_id: Id,
     /// `None` until the counters are written.
     pub groups_left: Option<u64>,
+    /// Whether any entry so far [`needs_redis_8_8`].
+    pub needs_redis_8_8: bool,
 }
 
 /// The node that is being filled.
@@ -65,6 +67,7 @@ impl StreamEncoder {
         };
         self.first_id.get_or_insert(id);
         self.last_id = id;
+        self.needs_redis_8_8 |= needs_redis_8_8(words);
         self.node.push(id, pairs);
         if self.node.entries >= self.per_node(words) {
             mem::take(&mut self.node).put(out)?;

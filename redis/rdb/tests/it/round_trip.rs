@@ -60,6 +60,9 @@ fn generate(seed: u64, kind: Kind, size: u64, visit: &mut dyn FnMut(Element<'_>)
 /// A file with a key of each type, of up to `most` elements, and the lines that it reads as.
 pub fn random_file(seed: u64, most: u64) -> (Vec<u8>, Vec<String>) {
     let (mut random, mut writer) = (Rng::with_seed(seed), Writer::new(Vec::new()));
+    if most > 4 {
+        writer.require_redis_8_8().unwrap();
+    }
     let lines = KINDS.map(|kind| {
         let count = random.u64(u64::from(kind != Kind::Stream)..=most);
         let (database, expire_ms) = (random.u64(..2), random.u64(..1 << 50));
@@ -82,6 +85,26 @@ fn files_read_back() {
         let (file, lines) = random_file(seed, if seed < 20 { 3 } else { 250 });
         assert!(read(&file).unwrap() == lines, "seed {seed}");
     }
+}
+
+#[test]
+fn an_entry_that_needs_redis_8_8_never_gets_into_a_file_of_another_version() {
+    let value = vec![b'v'; 16_378];
+    let add_entry = |writer: &mut Writer<Vec<u8>>| {
+        let key = Key { database: 0, name: b"x".to_vec(), expire_ms: None, kind: Kind::Stream };
+        writer.begin(&key, 1).unwrap();
+        writer.push(Element::Entry(Id { ms: 1, seq: 1 }, &[b"f", &value]))
+    };
+    for (length, expected) in [(1, Some(14)), (100_000, None)] {
+        let mut writer = Writer::new(Vec::new());
+        let key = Key { database: 0, name: b"s".to_vec(), expire_ms: None, kind: Kind::String };
+        writer.begin(&key, length as u64).unwrap();
+        writer.push(Element::Bytes(&vec![0; length])).unwrap();
+        assert_eq!(add_entry(&mut writer).ok().map(|()| writer.version()), expected);
+    }
+    let mut for_valkey = Writer::new(Vec::new());
+    for_valkey.allow_field_expiry().unwrap();
+    assert!(add_entry(&mut for_valkey).is_err());
 }
 
 #[test]

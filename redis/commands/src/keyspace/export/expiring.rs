@@ -17,19 +17,13 @@ use super::{BATCH_BYTES, Export, ExportError, Part, RECORD_BYTES, RowSource, Ste
 use crate::keyspace::fields::INCONSISTENT;
 
 impl<W: Write> Export<W> {
-    /// Gives the file the version of Valkey 9 if these slots have a hash with expiring fields.
-    /// [`Export::add`] does this for the first slots; with several sources, call it for each
-    /// before writing anything.
-    ///
-    /// # Errors
-    /// See [`ExportError`].
-    pub fn survey(
+    /// Gives the file a version with field expiry if a hash in these slots needs it.
+    pub(super) fn survey_hashes(
         &mut self,
         source: &dyn RowSource,
         slots: SlotRange,
         now_ms: u64,
     ) -> Result<(), ExportError> {
-        self.is_surveyed = true;
         let (mut from, end) = key::slot_bounds(slots);
         let mut is_marked = |row: &[u8], value: &[u8]| {
             let is_marked = Cause::decode(value)? != Cause::Key
@@ -62,7 +56,6 @@ impl<W: Write> Export<W> {
         (user, key, meta): &(UserKey, KeyHead, Header),
     ) -> Result<(), ExportError> {
         self.counts.keys += 1;
-        self.counts.has_field_expiry = true;
         self.writer.begin_key_with_expiry(key, meta.size)?;
         let prefix = user.subkey_prefix(meta.version);
         let times = user.subkey(side::version_of(meta.version), &Row::ByField(&[]).encode());

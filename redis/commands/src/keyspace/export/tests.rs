@@ -82,7 +82,7 @@ fn small_collections_share_their_scans() {
         bench.run(&format!("ZADD {number} 1 a 2 b"));
     }
     let (keys, scans) = export(&bench).unwrap();
-    assert_eq!((keys.len(), scans), (400, 4));
+    assert_eq!((keys.len(), scans), (400, 5));
 }
 
 #[test]
