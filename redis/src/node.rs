@@ -69,7 +69,7 @@ use crate::process::disk::{DiskGuard, Watcher};
 use crate::process::identity::NodeIdentity;
 use crate::process::memory_limit::memory_limit;
 use crate::server::blocking::park;
-use crate::server::execution::{indexer, save};
+use crate::server::execution::{indexer, last_save, save};
 use crate::server::feed::{keeper, poller};
 use crate::server::spanning::sweeper;
 use crate::server::tracking::feeds;
@@ -132,6 +132,9 @@ impl Node {
         let (engine, mut identity) = directory.establish(cluster_id, store_id).await?;
         if stands_alone && !config.trust_clock {
             last_run::check(&engine, &store_config.clock)?;
+        }
+        if !last_save::allows_start(&engine) {
+            return Err(NodeError::ForeignSave { file: engine.dir().join(last_save::FILE) });
         }
         let order = Order::read(engine.dir()).map_err(|error| unreadable(&engine, None, &error))?;
         let catalog = stands_alone.then(|| catalog::read(engine.dir())).transpose();

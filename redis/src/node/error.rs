@@ -28,6 +28,10 @@ const FREE_SPACE: &str = "free up space on that disk and restart; no data is los
 /// The advice for a standalone server with corrupt data.
 const RESTORE_BACKUP: &str = "keep a copy of the directory, then restore a backup (docs/backup.md)";
 
+/// The same, if only the write-ahead log is corrupt.
+const CORRUPT_LOG: &str = "keep a copy of the directory, then restore a backup (docs/backup.md); \
+    or start with --damaged-log accept to keep the writes before the corrupt record";
+
 /// The advice for a corrupt catalog: restoring a backup would lose writes for no reason.
 const REMOVE_CATALOG: &str = "remove the file catalog, which holds no keys; then start the server, \
     and repeat the ACL SETUSER, FUNCTION LOAD and CONFIG SET commands before clients can reach it";
@@ -84,6 +88,15 @@ pub enum NodeError {
          has them"
     )]
     NotSaved,
+    /// The data directory has a `dump.rdb` that the server has not left there.
+    #[error(
+        "this file was put there or changed since the server's last save, and NeoKV does not load \
+         it at startup"
+    )]
+    ForeignSave {
+        /// Its path.
+        file: PathBuf,
+    },
     /// An address for clients cannot be listened on.
     #[error(transparent)]
     Listen(#[from] ListenError),
@@ -189,6 +202,7 @@ impl NodeError {
             NodeError::UnixSocket { path, source } => {
                 (format!("socket {}", path.display()), source.to_string())
             }
+            NodeError::ForeignSave { file } => (file.display().to_string(), self.to_string()),
             NodeError::Metrics(error) => (format!("address {}", error.address), error.why.clone()),
             NodeError::Tls(error) => ("client TLS configuration".to_owned(), error.to_string()),
             NodeError::Stale { why } | NodeError::FoundStale { why } => {
@@ -235,10 +249,7 @@ impl NodeError {
                 EngineError::UnfinishedRestore { .. } => {
                     "run neoctl restore LOCATION --dir DIR --write, then start the server"
                 }
-                EngineError::Corruption { file: Some(file), .. } if is_log(file) => {
-                    "keep a copy of the directory, then restore a backup (docs/backup.md); or \
-                     start with --damaged-log accept to keep the writes before the corrupt record"
-                }
+                EngineError::Corruption { file: Some(file), .. } if is_log(file) => CORRUPT_LOG,
                 EngineError::Corruption { file: Some(it), .. } if it.ends_with(catalog::FILE) => {
                     REMOVE_CATALOG
                 }
@@ -251,6 +262,7 @@ impl NodeError {
             }
             NodeError::SentinelPort(_) => "use a different --sentinel-port (0 picks a free one)",
             NodeError::UnixSocket { .. } => SOCKET_PATH,
+            NodeError::ForeignSave { .. } => IMPORT,
             NodeError::NotSaved => "see the log for the cause, then start the server and send SAVE",
             NodeError::Metrics(_) => "use a different --metrics-bind address, or omit the option",
             NodeError::Tls(_) => {

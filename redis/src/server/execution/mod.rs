@@ -11,7 +11,7 @@
 //! | [`messages`] | a client's messages, sent and received |
 //! | [`scan`], [`scan_cursors`], [`flush`], [`info`], [`random_key`] | commands over all Regions |
 //! | [`replicated`], [`sync`] | WAIT; SYNC, for `redis-cli --rdb` |
-//! | [`save`], [`doctor`] | SAVE and BGSAVE; MEMORY DOCTOR |
+//! | [`save`], [`last_save`], [`doctor`] | SAVE and BGSAVE; MEMORY DOCTOR |
 //! | [`indexer`] | building the rank indexes that queries need |
 
 mod doctor;
@@ -21,6 +21,7 @@ mod grouping;
 pub(crate) mod immediate;
 pub(crate) mod indexer;
 pub(crate) mod info;
+pub(crate) mod last_save;
 pub(crate) mod libraries;
 pub(crate) mod local;
 pub(crate) mod messages;

@@ -1,6 +1,6 @@
 //! SAVE and BGSAVE: the file that SYNC sends, written to `dump.rdb` in the data directory.
 //!
-//! It is a copy for backup scripts, and the server never reads it. It is written aside, synced and
+//! It is a copy for backup scripts, and the server never loads it. It is written aside, synced and
 //! renamed, so `dump.rdb` is always whole. Clients' writes need the disk more: a save fails rather
 //! than come near the reserve.
 
@@ -15,6 +15,7 @@ use neokv_engine::{Engine, KeyRange};
 use neokv_resp::Reply;
 use tokio::task::JoinHandle;
 
+use super::last_save::{self, FILE};
 use super::sync::{Contents, UNRESOLVED};
 use crate::access::schema::{LOADING, OPEN_NAMESPACE};
 use crate::command::admin::Shutdown;
@@ -29,8 +30,6 @@ use crate::server::connection::link::{CloseReason, Link};
 use crate::server::{Context, report};
 use crate::state::services::Services;
 
-/// The name that CONFIG GET gives for `dbfilename`.
-const FILE: &str = "dump.rdb";
 const UNFINISHED_FILE: &str = "dump.rdb.new";
 
 const IN_PROGRESS: &str = "ERR Background save already in progress";
@@ -105,6 +104,8 @@ async fn save_in_turn(link: &Link) -> Result<(), CommandError> {
 pub(crate) fn recover(context: &Context) {
     let dir = context.engine.dir();
     let _usually_missing = fs::remove_file(dir.join(UNFINISHED_FILE));
+    // Raising the format level has touched the marker, which the record describes too.
+    last_save::adopt(dir);
     // If a restart changed LASTSAVE, a script that polls it would take the old file for a new one.
     let modified = dir.join(FILE).metadata().and_then(|file| file.modified()).ok();
     let time = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
@@ -127,6 +128,7 @@ pub(crate) async fn finish(context: &Context) {
         };
         saves.is_due_at_stop.store(!is_saved, Ordering::Relaxed);
     }
+    last_save::note_stop(context.engine.dir());
 }
 
 /// Takes the contents, and begins to write them. `is_polled`: a client may wait for LASTSAVE.
@@ -146,8 +148,10 @@ async fn start(
         services: Arc::clone(&context.services),
         kept_free: reserve.saturating_add((reserve / 16).max(MIN_HEADROOM)),
     };
-    let checking =
-        neokv_raftstore::spawn_blocking(move || target.check_estimate().map(|()| target));
+    let checking = neokv_raftstore::spawn_blocking(move || {
+        last_save::check_replaceable(target.engine.dir())?;
+        target.check_estimate().map(|()| target)
+    });
     let target = checking.await.unwrap_or_else(|error| Err(error.into())).map_err(failed)?;
     let writes = report::writes(context);
     let contents = Contents::take(context, OPEN_NAMESPACE).await;
@@ -202,9 +206,8 @@ impl Target {
             let saved_at = self.next_time(is_polled);
             file.set_modified(UNIX_EPOCH + Duration::from_secs(saved_at))?;
             file.sync_all()?;
-            fs::rename(&unfinished, dir.join(FILE))?;
-            File::open(dir)?.sync_all()?;
-            tracing::info!(keys = exported.keys, "saved {FILE}");
+            last_save::replace_with(dir, &unfinished)?;
+            tracing::info!(keys = exported.keys, version = exported.version, "saved {FILE}");
             Ok(saved_at)
         };
         write().inspect_err(|_| drop(fs::remove_file(&unfinished)))

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use neokv_encoding::marker;
 use neokv_tests::client::Connection;
 use neokv_tests::process::{Server, neokv_binary};
 
@@ -65,7 +66,7 @@ fn redis_loads_the_state_in_which_bgsave_replied() {
     assert_eq!(state_of_file(|copy| drop(fs::copy(&file, copy))), state(&redis));
     assert!(loaded(&file, "FUNCTION LIST").contains("shop"));
     assert_eq!((rdb_files(&server), exposed(server.data())), (vec!["dump.rdb".into()], vec![]));
-    succeed(&server, &["import", file.to_str().unwrap(), "-w"]);
+    succeed(&server, &["import", file.to_str().unwrap(), "-w", "--replace"]);
     assert_eq!(ask(client, "GET text"), "\"hello\"");
 }
 
@@ -148,10 +149,11 @@ fn the_path_is_absolute_and_no_client_changes_it() {
     run_all(client, &[&format!("CONFIG SET dir {}", dir.display()), "CONFIG SET dir ./data"]);
     let other = folder.path().join("other");
     fs::write(&other, "kept").unwrap();
-    for name in ["dump.rdb", "dump.rdb.new"] {
+    for name in ["dump.rdb.new", "dump.rdb"] {
+        let _first_time = fs::remove_file(dir.join("dump.rdb"));
         std::os::unix::fs::symlink(&other, dir.join(name)).unwrap();
+        assert_eq!(send(client, "SAVE").is_error(), name == "dump.rdb");
     }
-    check(client, &[("SAVE", "OK")]);
     assert_eq!(fs::read(&other).unwrap(), b"kept");
     run_all(client, &["ACL SETUSER app on nopass ~* +@all -@dangerous", "AUTH app any"]);
     for line in ["SAVE", "BGSAVE", "LASTSAVE"] {
@@ -164,7 +166,7 @@ fn a_kill_or_a_stop_leaves_a_whole_file_and_its_time() {
     let mut server = neokv(&[]);
     run_all(&mut server.connect().unwrap(), &["SET a 1", "SAVE"]);
     let file = PathBuf::from(saved(&server));
-    for is_killed in [true, false] {
+    for (is_killed, time) in [(true, 1_000_000_000), (false, 1_100_000_000)] {
         run_all(&mut server.connect().unwrap(), &["SETRANGE long 50000000 x", "BGSAVE"]);
         if is_killed {
             server.kill().unwrap();
@@ -174,10 +176,13 @@ fn a_kill_or_a_stop_leaves_a_whole_file_and_its_time() {
             assert!(server.terminate().unwrap().success());
             assert_eq!(rdb_files(&server), ["dump.rdb"]);
         }
-        let old = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_000_000_000);
-        fs::File::open(&file).unwrap().set_modified(old).unwrap();
+        let old = std::time::UNIX_EPOCH + std::time::Duration::from_secs(time);
+        // As in a copy of the whole directory.
+        for file in [&file, &server.data().join(marker::FILE_NAME)] {
+            fs::File::open(file).unwrap().set_modified(old).unwrap();
+        }
         server.restart().unwrap();
-        check(&mut server.connect().unwrap(), &[("LASTSAVE", "1000000000")]);
+        check(&mut server.connect().unwrap(), &[("LASTSAVE", &time.to_string())]);
         assert_eq!(rdb_files(&server), ["dump.rdb"]);
         assert_eq!(loaded(&file, "GET a"), "\"1\"");
     }
@@ -267,4 +272,85 @@ fn a_directory_with_only_the_file_is_told_how_to_load_it() {
     let mut start = Command::new(neokv_binary().unwrap());
     let output = start.args(["--port", "0", "--dir"]).arg(dir.path()).output().unwrap();
     assert!(stderr(&output).contains("load it with neoctl import"), "{}", stderr(&output));
+}
+
+/// Runs a command of the shell in the data directory.
+fn shell(server: &Server, line: &str) {
+    let output = Command::new("sh").args(["-ec", line]).current_dir(server.data()).output();
+    assert!(output.as_ref().unwrap().status.success(), "{line}: {output:?}");
+}
+
+#[test]
+fn a_file_that_is_put_back_stops_the_start() {
+    let redis = redis_with(&[], &[&["SET a 1"]]);
+    let of_redis = format!("cp {} dump.rdb", saved(&redis));
+    let mut server = Server::neokv(&[]).unwrap();
+    for (saves, put_back, is_killed) in [
+        (0, of_redis.as_str(), false),
+        (1, "cp ../copy.rdb dump.rdb", false),
+        (1, "cp ../copy.rdb dump.rdb", true),
+        (1, "cp -p ../copy.rdb dump.rdb", false),
+        (2, "cp -p ../copy.rdb dump.rdb", true),
+    ] {
+        let client = &mut server.connect().unwrap();
+        if saves > 0 {
+            run_all(client, &["SET a 1", "SAVE"]);
+            shell(&server, "cp -p dump.rdb ../copy.rdb");
+        }
+        run_all(client, &["FLUSHALL", "SAVE"][..saves.max(1)]);
+        if is_killed {
+            server.kill().unwrap();
+        } else {
+            server.terminate().unwrap();
+        }
+        shell(&server, put_back);
+        let refused = server.restart().expect_err(put_back).to_string();
+        assert!(refused.contains("load it with neoctl import"), "{refused}");
+
+        shell(&server, "mv dump.rdb ../moved.rdb");
+        server.restart().unwrap();
+        succeed(&server, &["import", server.data().join("../moved.rdb").to_str().unwrap(), "-w"]);
+        check(&mut server.connect().unwrap(), &[("GET a", "\"1\"")]);
+    }
+}
+
+#[test]
+fn a_save_does_not_overwrite_a_file_that_is_put_back() {
+    let redis = redis_with(&[], &[&["SET a 1"]]);
+    let mut server = Server::neokv(&[]).unwrap();
+    let client = &mut server.connect().unwrap();
+    run_all(client, &["SAVE"]);
+    fs::copy(saved(&redis), saved(&server)).unwrap();
+    for line in ["SAVE", "BGSAVE", "SHUTDOWN SAVE"] {
+        let reply = ask(client, line);
+        assert!(reply.contains("neoctl import"), "{line}: {reply}");
+    }
+    assert_eq!(fs::read(saved(&server)).unwrap(), fs::read(saved(&redis)).unwrap());
+    server.terminate().unwrap();
+    assert!(server.restart().is_err());
+}
+
+#[test]
+fn the_servers_own_file_does_not_stop_the_start() {
+    let mut server = Server::neokv(&["--format-level=8"]).unwrap();
+    run_all(&mut server.connect().unwrap(), &["SET a 1", "SAVE"]);
+    server.set_arguments(&[]);
+    for (while_running, while_stopped) in [
+        // As release 0.1.6 leaves the directory.
+        ("true", "rm -f last-save"),
+        ("chmod 640 dump.rdb; ln dump.rdb ../link; rm ../link", "true"),
+        ("true", "chmod -R u+r ."),
+        ("true", "cd ..; cp -r data copy; rm -r data; mv copy data"),
+        ("true", "cd ..; cp -a data copy; rm -r data; mv copy data"),
+        ("true", "rm dump.rdb"),
+    ] {
+        shell(&server, while_running);
+        server.terminate().unwrap();
+        shell(&server, while_stopped);
+        server.restart().unwrap();
+        run_all(&mut server.connect().unwrap(), &["INCR a", "SAVE"]);
+        shell(&server, while_running);
+        server.kill().unwrap();
+        server.restart().unwrap();
+    }
 }
