@@ -142,9 +142,10 @@ codes! {
     BAD_BACKUP = "NEO-B-0002", NotUnderstood, "The backup is corrupt or incomplete",
         "A file is missing or does not match its checksum. Restore an earlier backup with \
          --backup ID. Backups share files, so take the next one with --full.";
-    NOT_EMPTY = "NEO-B-0003", Refused, "The restore target is not empty",
+    NOT_EMPTY = "NEO-B-0003", Refused, "The target of a restore or import is not empty",
         "Nothing was changed. A backup is restored only into an empty directory or into a cluster \
-         without keys; it is never merged with existing data.";
+         without keys; it is never merged with existing data. An import replaces keys, function \
+         libraries and users only with --replace.";
     UNFINISHED = "NEO-B-0004", NoAnswer, "The backup, export or restore could not finish",
         "Every Region needs a leader and a quorum; neoctl doctor shows what is wrong. It is safe \
          to run the command again. A cluster refuses data commands until its restore has finished.";

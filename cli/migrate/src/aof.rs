@@ -112,7 +112,8 @@ impl Aof {
     ) -> Result<Counts, MigrateError> {
         let (spans, mut counts) = {
             let (status, counts) = (Status::new(progress), Counts::default());
-            let mut loader = Loader { options, status, now_ms: 0, output: None, counts };
+            let mut loader =
+                Loader { options, status, now_ms: 0, output: None, existing: None, counts };
             (self.check(&mut loader)?, std::mem::take(&mut loader.counts))
         };
         let mut sender = Sender::new(stores);

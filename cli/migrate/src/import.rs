@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use crate::aof::Aof;
 use crate::error::MigrateError;
+use crate::existing::{self, Existing};
 use crate::file;
+use crate::follow;
 use crate::listing::Lister;
 use crate::live::Live;
-use crate::loader::{Counts, Loader, Output};
+use crate::loader::{Counts, Loader, Output, TEMPORARY_PREFIX};
 use crate::options::Options;
 use crate::preflight::{Preflight, occupied};
 use crate::redis::tls;
@@ -109,23 +111,7 @@ impl Job {
 
     /// Reads the whole input, and writes nothing.
     pub fn check(&self, io: &mut Io<'_>) -> Result<Counts, MigrateError> {
-        self.read(None, io)
-    }
-
-    /// Notes that the selected database is merged into one that has keys. That is no error, because
-    /// they may be those of an interrupted run.
-    pub fn note_merge(&self, lister: &mut Lister, progress: &mut dyn Progress) {
-        let Options { database, keep_existing, follow, is_aof, full_copy, .. } = self.options;
-        if database.is_none() || keep_existing || follow || is_aof || full_copy {
-            return;
-        }
-        // The import itself needs no right to SCAN, and reports any other failure.
-        if let Ok(Some(database)) = occupied(lister, &self.options) {
-            progress.note(&format!(
-                "database {database} of the target already has keys, and those of the same names \
-                 are REPLACED; to keep several databases apart, give each its own namespace"
-            ));
-        }
+        self.read(None, None, io)
     }
 
     /// Imports the input into the stores that `survey` has found.
@@ -133,31 +119,64 @@ impl Job {
         &self,
         stores: &Stores,
         survey: &Survey,
+        lister: Lister,
         io: &mut Io<'_>,
     ) -> Result<Counts, MigrateError> {
         let options = &self.options;
         let mut sender = Sender::new(stores);
         sender.probe(0)?;
+        let existing = self.check_target(stores, lister)?;
         if matches!(self.input, Input::File(..)) {
-            let databases = self.read(None, io)?.databases;
+            let databases = self.read(None, existing, io)?.databases;
             databases.into_iter().try_for_each(|database| sender.probe(database))?;
         }
         Ok(match &self.input {
             Input::Live(live) if options.follow => {
                 let preflight = Preflight::new((live, stores), options, survey)?;
                 preflight.enforce()?.into_iter().for_each(|warning| io.progress.warn(warning));
-                crate::follow::run((live, stores), options, &preflight.placement, io.progress)?
+                follow::run((live, stores), options, &preflight.placement, io.progress)?
             }
             Input::Aof(aof) => aof.replay(stores, options, io.progress)?,
             _ if options.full_copy => {
                 return Err(MigrateError::usage(
                     "--full-copy requires --follow, or an append-only file",
-                    "any other import replaces the keys that it has, and deletes none",
+                    "any other import deletes no keys",
                     "leave it out, and flush the target first",
                 ));
             }
             _ => self.write(stores, io)?,
         })
+    }
+
+    /// Fails if the import could replace something, and no option says what to do then. For a
+    /// regular file it returns what the keys are to be checked against instead.
+    fn check_target<'a>(
+        &self,
+        stores: &'a Stores,
+        mut lister: Lister,
+    ) -> Result<Option<Existing<'a>>, MigrateError> {
+        let options = &self.options;
+        // The preflight and the start of `follow` make their own checks.
+        if options.replace || options.keep_existing || options.full_copy || options.follow {
+            return Ok(None);
+        }
+        if options.is_aof {
+            if follow::positions(stores)?.is_empty() {
+                Existing::new(stores, false)?.check_libraries(None)?;
+            }
+            return Ok(None);
+        }
+        Sender::new(stores).probe(options.into_database.or(options.database).unwrap_or(0))?;
+        let found = occupied(&mut lister, options, TEMPORARY_PREFIX);
+        if matches!(self.input, Input::File(..)) {
+            return Existing::new(stores, !matches!(found, Ok(None))).map(Some);
+        }
+        // A source that cannot be reached is reported first, as no option would help then.
+        let libraries = self.live().map(Live::libraries).transpose()?.flatten();
+        if let Some(database) = found.map_err(existing::of_lookup)? {
+            return Err(existing::occupied(database));
+        }
+        Existing::new(stores, false)?.check_libraries(libraries).map(|()| None)
     }
 
     /// Reads the input on this thread, while workers send the batches.
@@ -175,7 +194,7 @@ impl Job {
                 kept: 0,
                 is_unclaimed: false,
             };
-            let counts = self.read(Some(output), io).inspect_err(|_| stores.abort());
+            let counts = self.read(Some(output), None, io).inspect_err(|_| stores.abort());
             let mut kept = 0;
             for worker in workers {
                 kept += worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
@@ -188,6 +207,7 @@ impl Job {
     fn read<'a>(
         &'a self,
         output: Option<Output<'a>>,
+        existing: Option<Existing<'a>>,
         io: &mut Io<'_>,
     ) -> Result<Counts, MigrateError> {
         let mut loader = Loader {
@@ -195,6 +215,7 @@ impl Job {
             status: Status::new(io.progress),
             now_ms: io.now_ms,
             output,
+            existing,
             counts: Counts::default(),
         };
         match &self.input {
@@ -209,6 +230,9 @@ impl Job {
             Input::Aof(aof) => aof.check(&mut loader).map(drop),
             Input::Live(live) => live.copy(&mut loader),
         }?;
+        if let Some(existing) = &mut loader.existing {
+            existing.flush()?;
+        }
         if let Some(output) = &mut loader.output {
             output.flush()?;
             loader.counts.kept = output.kept;

@@ -17,6 +17,7 @@
 //! | `redis`, `url` | a Redis client, and the address of a source |
 //! | `slot_map` | which server takes the writes of each slot |
 //! | `sender` | batches of commands to the target's leaders |
+//! | `existing` | keys and libraries that the target already has |
 //! | `loader`, `library` | from RDB data to commands |
 //! | `file`, `live` | an RDB file, and a running server |
 //! | `fence` | a source that refuses writes after a cut-over |
@@ -35,6 +36,7 @@ mod compare;
 pub mod cutover;
 #[doc(hidden)]
 pub mod error;
+mod existing;
 #[doc(hidden)]
 pub mod export;
 mod fence;

@@ -22,10 +22,13 @@ impl Loader<'_, '_> {
         else {
             return self.unsupported(&Unsupported::Functions(name), None, place);
         };
+        if let Some(existing) = &self.existing {
+            existing.check_library(&name, source)?;
+        }
         let is_new = self.counts.libraries.insert(name.clone());
         let Some(output) = self.output.as_mut().filter(|_| is_new) else { return Ok(()) };
         let mut words = vec![b"FUNCTION".as_slice(), b"LOAD"];
-        words.extend((!self.options.keep_existing).then_some(b"REPLACE".as_slice()));
+        words.extend(self.options.replace.then_some(b"REPLACE".as_slice()));
         words.push(source);
         let mut batch = Batch::new(0);
         batch.push(name.as_bytes(), &words);

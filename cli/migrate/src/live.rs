@@ -1,7 +1,10 @@
 //! Reading a running Redis or Valkey, or every master of a Redis Cluster.
 //!
 //! A server sends the snapshot that it would send a replica. Hosted servers often refuse that, and
-//! are read with SCAN and DUMP instead, which is no snapshot.
+//! are read with SCAN and DUMP instead, which is no snapshot. Kvrocks has a reader of its own.
+
+mod kvrocks;
+mod stream;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -18,6 +21,7 @@ use neokv_redis::command::table;
 use neokv_resp::client::Value;
 
 use crate::error::{ErrorKind, MigrateError};
+use crate::existing::{LIST_LIBRARIES, Libraries, libraries_in};
 use crate::loader::{Failure, Loader};
 use crate::now_ms;
 use crate::redis::{self, Connection, Credentials, tls};
@@ -129,6 +133,11 @@ impl Live {
         others.into_iter().fold(ask(&self.url.address()), |found, it| found.or_else(|_| ask(it)))
     }
 
+    /// The function libraries, unless the server does not tell.
+    pub(crate) fn libraries(&self) -> Result<Option<Libraries>, MigrateError> {
+        self.open(&self.url.address())?.libraries()
+    }
+
     pub(crate) fn connect(&self, address: &str) -> Result<Connection, MigrateError> {
         Ok(self.open(address)?.connection)
     }
@@ -183,7 +192,7 @@ impl Live {
             if before.zip(self.write_calls(address)).is_some_and(|(before, now)| before != now) {
                 loader.status.note(&format!(
                     "{address} took writes during the copy, which may lack them; stop its writers \
-                     and import again, or use --follow"
+                     and import again with --replace, or use --follow"
                 ));
             }
         }
@@ -205,7 +214,7 @@ impl Live {
     fn copy_server(&self, address: &str, loader: &mut Loader<'_, '_>) -> Result<(), MigrateError> {
         let mut server = self.open(address)?;
         server.check(loader)?;
-        if !loader.options.scan {
+        if !loader.options.scan && !server.is_kvrocks() {
             match server.request_snapshot() {
                 Ok(mut snapshot) => return loader.file(&mut snapshot, address, None).map(drop),
                 Err(why) => loader.status.note(&format!(
@@ -243,6 +252,22 @@ impl Server<'_> {
             Value::Error(why) => Err(failed(self.address, why)),
             reply => Ok(reply),
         }
+    }
+
+    /// The reply to a command on this key, which a failure names.
+    fn reply_about(&mut self, name: &[u8]) -> Result<Value, MigrateError> {
+        match self.connection.reply().map_err(of_source)? {
+            Value::Error(why) => Err(self.failed_at(name, &why)),
+            reply => Ok(reply),
+        }
+    }
+
+    fn failed_at(&self, name: &[u8], why: &str) -> MigrateError {
+        failed(self.address, format!("{why} (key {})", show::quoted(name)))
+    }
+
+    fn libraries(&mut self) -> Result<Option<Libraries>, MigrateError> {
+        Ok(libraries_in(&self.connection.call(&LIST_LIBRARIES).map_err(of_source)?))
     }
 
     pub(crate) fn info(&mut self, section: &str) -> Result<String, MigrateError> {
@@ -294,25 +319,16 @@ impl Server<'_> {
 
     fn scan(&mut self, loader: &mut Loader<'_, '_>) -> Result<(), MigrateError> {
         // A server that refuses this command cannot tell of its functions in any other way.
-        if let Value::Array(libraries) =
-            self.connection.call(&["FUNCTION", "LIST", "WITHCODE"]).map_err(of_source)?
-        {
-            for library in libraries {
-                let Value::Array(fields) = library else { continue };
-                let name = fields.get(1).and_then(Value::as_text).unwrap_or_default();
-                let source = match fields.last() {
-                    Some(Value::Bulk(source)) => Some(&source[..]),
-                    _ => None,
-                };
-                loader.library(name.to_owned(), source, self.address)?;
-            }
+        for (name, source) in self.libraries()?.unwrap_or_default() {
+            loader.library(name, Some(&source), self.address)?;
         }
+        let is_kvrocks = self.is_kvrocks();
         // A proxy may have keys, and list no database.
         let mut databases = BTreeMap::from([(0, 0)]);
         databases.extend(self.info("keyspace")?.lines().filter_map(database_size));
         for (database, keys) in databases {
             if loader.is_selected(database) {
-                self.scan_database(database, loader)?;
+                self.scan_database(database, is_kvrocks, loader)?;
             } else {
                 loader.counts.other_databases = loader.counts.other_databases.saturating_add(keys);
             }
@@ -324,6 +340,7 @@ impl Server<'_> {
     fn scan_database(
         &mut self,
         database: u64,
+        is_kvrocks: bool,
         loader: &mut Loader<'_, '_>,
     ) -> Result<(), MigrateError> {
         if database != 0 {
@@ -344,21 +361,31 @@ impl Server<'_> {
                 Some(true) => (b"PEXPIRETIME".as_slice(), 0),
                 _ => (b"PTTL".as_slice(), now_ms()),
             };
+            let inspect: &[u8] = if is_kvrocks { b"TYPE" } else { b"DUMP" };
             let mut commands = Vec::new();
             for name in &names {
                 commands.extend(redis::encode(&[expiry, name.as_ref()]));
-                commands.extend(redis::encode(&[b"DUMP".as_slice(), name.as_ref()]));
+                commands.extend(redis::encode(&[inspect, name.as_ref()]));
             }
             self.connection.send_encoded(&commands).map_err(of_source)?;
+            let mut typed = Vec::new();
             for name in names {
+                let time = self.reply_about(&name)?;
+                let inspected = self.reply_about(&name)?;
                 // Other replies mean that the key was deleted meanwhile.
-                if let (Value::Integer(time @ -1..), Value::Bulk(payload)) =
-                    (self.reply()?, self.reply()?)
-                {
-                    let expire_ms = u64::try_from(time).ok().map(|ms| base_ms.saturating_add(ms));
-                    load(loader, self.address, (database, &name), expire_ms, &payload)?;
+                let Value::Integer(time @ -1..) = time else { continue };
+                let expire_ms = u64::try_from(time).ok().map(|ms| base_ms.saturating_add(ms));
+                match inspected {
+                    Value::Bulk(payload) => {
+                        load(loader, self.address, (database, &name), expire_ms, &payload)?;
+                    }
+                    Value::Simple(kind) => {
+                        typed.push(kvrocks::Key { database, name, expire_ms, kind });
+                    }
+                    _ => {}
                 }
             }
+            self.copy_by_commands(typed, loader)?;
             loader.progress(|| format!("database {database} of {}", self.address));
             if next == "0" {
                 return Ok(());

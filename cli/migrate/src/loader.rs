@@ -21,7 +21,9 @@ use neokv_rdb::{Difference, DumpBuilder, Element, Item, KeyHead, Reader, Unsuppo
 
 pub(crate) use self::failure::{BadGzip, Failure};
 pub(crate) use self::size::element_bytes;
+pub(crate) use self::temporary::TEMPORARY_PREFIX;
 use crate::error::{ErrorKind, MigrateError};
+use crate::existing::Existing;
 use crate::options::Options;
 use crate::sender::{Batch, Sender};
 use crate::status::Status;
@@ -85,6 +87,8 @@ pub(crate) struct Loader<'a, 's> {
     pub now_ms: u64,
     /// `None` if the source is only checked.
     pub output: Option<Output<'a>>,
+    /// What the target has, if the source is checked against that.
+    pub existing: Option<Existing<'a>>,
     pub counts: Counts,
 }
 
@@ -235,11 +239,12 @@ impl Loader<'_, '_> {
         Ok(())
     }
 
-    fn leave_out(&mut self, why: String, place: &str) -> Result<(), MigrateError> {
+    /// Stops the import, or lists the data that `why` describes.
+    pub(crate) fn leave_out(&mut self, why: String, place: &str) -> Result<(), MigrateError> {
         if !self.options.skip_unsupported {
             return Err(MigrateError::Failed {
                 code: ErrorKind::Rdb,
-                what: "the source holds data that NeoKV cannot store",
+                what: "the source holds data that cannot be imported",
                 place: place.to_owned(),
                 why,
                 hint: "add --skip-unsupported to leave such data out, and to list it",
@@ -274,6 +279,9 @@ impl Loader<'_, '_> {
         };
         let database = options.into_database.unwrap_or(key.database);
         let is_new_database = self.counts.databases.insert(database);
+        if let Some(existing) = &mut self.existing {
+            existing.check_key(database, &key.name)?;
+        }
         let mut value = Value::new(key, database);
         let differences = if let Some(output) = &mut self.output {
             if is_new_database {
@@ -411,7 +419,7 @@ impl<'k> Value<'k> {
         if let Some(string) = &self.short {
             let mut words = vec![b"SET".as_slice(), key, string.as_slice()];
             words.extend(expiry.into_iter().flat_map(|at| [b"PXAT".as_slice(), at]));
-            words.extend(options.keep_existing.then_some(b"NX".as_slice()));
+            words.extend((!options.overwrites()).then_some(b"NX".as_slice()));
             return Ok(output.enqueue(database, key, &words)?);
         }
         let offset = self.builder.offset().to_string();
@@ -421,7 +429,7 @@ impl<'k> Value<'k> {
         words.push(b"ABSTTL");
         if self.name.is_some() {
             words.extend([b"APPEND".as_slice(), offset.as_bytes()]);
-        } else if !options.keep_existing {
+        } else if options.overwrites() {
             words.push(b"REPLACE");
         }
         if self.name.is_none() && payload.len() <= QUEUED_BYTES {
@@ -432,7 +440,7 @@ impl<'k> Value<'k> {
         output.kept += kept;
         if name != key {
             output.renew_claim(database, key, name)?;
-            let rename: &[u8] = if options.keep_existing { b"RENAMENX" } else { b"RENAME" };
+            let rename: &[u8] = if options.overwrites() { b"RENAME" } else { b"RENAMENX" };
             let renamed = output.call(database, key, &[rename, name, key]);
             // The temporary key has the real expiry by now, and so may have none.
             let deleted = output.release(database, key, name);
@@ -445,7 +453,7 @@ impl<'k> Value<'k> {
     }
 }
 
-fn key_in_words(database: u64, name: &[u8]) -> String {
+pub(crate) fn key_in_words(database: u64, name: &[u8]) -> String {
     format!("key {} of database {database}", show::quoted(name))
 }
 

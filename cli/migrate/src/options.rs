@@ -8,8 +8,10 @@ use std::time::Duration;
 pub struct Options {
     /// An RDB or append-only file, or `-` for standard input.
     pub file: Option<PathBuf>,
-    /// Keep keys that already exist, instead of replacing them.
+    /// Keep the keys and function libraries that the target already has.
     pub keep_existing: bool,
+    /// Replace them.
+    pub replace: bool,
     /// Leave out and list what NeoKV cannot store or apply, such as module data.
     pub skip_unsupported: bool,
     /// Accept a source that may lack writes.
@@ -54,4 +56,12 @@ pub struct Options {
     pub is_dry_run: bool,
     /// Whether commands follow the RDB data. It is set when the input is opened.
     pub is_aof: bool,
+}
+
+impl Options {
+    /// Whether a key is written over one that exists. Without an option the target has none of the
+    /// same name at first, but a client may create it meanwhile.
+    pub(crate) fn overwrites(&self) -> bool {
+        self.replace || self.in_place
+    }
 }

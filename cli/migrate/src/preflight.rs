@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use self::source::Source;
 use crate::error::{ErrorKind, MigrateError};
+use crate::existing::Existing;
 use crate::follow::{self, Placement, checks};
 use crate::listing::Lister;
 use crate::live::Live;
@@ -106,6 +107,10 @@ impl<'a> Preflight<'a> {
             let warnings = source.review_commands(self.placement.unit())?;
             checked.extend(warnings.into_iter().map(|warning| (Stops::Nothing, Err(warning))));
         }
+        if is_new && !self.options.replace && !self.options.full_copy {
+            let existing = Existing::new(self.stores, false)?;
+            checked.push((Stops::Follow, existing.check_libraries(self.live.libraries()?)));
+        }
         if !is_new {
             checked.push((Stops::CutOver, self.check_spans()));
         }
@@ -144,19 +149,22 @@ impl<'a> Preflight<'a> {
 
 /// Fails if the target has keys in a database that the import writes to.
 fn expect_empty(lister: &mut Lister, options: &Options) -> Result<(), MigrateError> {
-    occupied(lister, options)?.map_or(Ok(()), |database| Err(follow::not_empty(database)))
+    let found = occupied(lister, options, follow::KEY_PREFIX)?;
+    found.map_or(Ok(()), |database| Err(follow::not_empty(database)))
 }
 
-/// The first database that the import writes to and that already has keys.
+/// The first database that the import writes to and that already has keys, other than the
+/// import's own, which begin with `own_prefix`.
 pub(crate) fn occupied(
     lister: &mut Lister,
     options: &Options,
+    own_prefix: &str,
 ) -> Result<Option<u64>, MigrateError> {
     let selected = options.into_database.or(options.database);
     for database in selected.map_or_else(|| lister.databases(), |it| Ok([it].into()))? {
         for mut scan in lister.scans(database)? {
             while let Some(names) = scan.next()? {
-                if names.iter().any(|name| !name.starts_with(follow::KEY_PREFIX.as_bytes())) {
+                if names.iter().any(|name| !name.starts_with(own_prefix.as_bytes())) {
                     return Ok(Some(database));
                 }
             }

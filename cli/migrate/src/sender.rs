@@ -49,7 +49,7 @@ const RENAMED: &str = "ERR no such key";
 /// How the reply to FUNCTION LOAD without REPLACE begins if the target has the library.
 const LIBRARY_EXISTS: &str = "ERR Library '";
 
-const AGAIN: &str = "fix the cause above, then run the same import again; it can be repeated";
+const AGAIN: &str = "fix the cause above, then run the same import again";
 
 /// Commands for one database, whose order does not matter.
 pub(crate) struct Batch {
@@ -75,6 +75,15 @@ impl Batch {
         encode_command(words, &mut self.bytes);
         let bytes = start..self.bytes.len();
         self.commands.push(Queued { key: key.to_vec(), slot: slot_of(key), bytes });
+    }
+
+    pub(crate) fn database(&self) -> u64 {
+        self.database
+    }
+
+    /// The key of each command.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.commands.iter().map(|command| command.key.as_slice())
     }
 
     /// Its database, and a copy of its commands.

@@ -35,7 +35,7 @@ Examples:
 Examples:
   neoctl export dump.rdb")]
     Export(Box<Export>),
-    /// Create or replace the users of a Redis or Valkey ACL file
+    /// Create the users of a Redis or Valkey ACL file
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl import-users users.acl --dry-run    check the file; write nothing
@@ -50,9 +50,12 @@ pub struct Import {
     #[arg(value_name = "FILE", value_parser = input::path())]
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     pub(crate) file: Option<PathBuf>,
-    /// Keep keys that already exist, instead of replacing them
+    /// Keep keys and function libraries that the target already has
     #[arg(long)]
     pub(crate) keep_existing: bool,
+    /// Replace keys and function libraries that the target already has
+    #[arg(long, conflicts_with = "keep_existing")]
+    pub(crate) replace: bool,
     /// Leave out and list what NeoKV cannot store or apply, such as module data; do not stop
     #[arg(long)]
     pub(crate) skip_unsupported: bool,
@@ -140,6 +143,7 @@ impl Import {
         Options {
             file: self.file.clone(),
             keep_existing: self.keep_existing,
+            replace: self.replace,
             skip_unsupported: self.skip_unsupported,
             allow_stale: self.allow_stale,
             database: self.database,
@@ -172,6 +176,12 @@ pub struct ImportUsers {
     /// ACL file, or the output of ACL LIST, or - for stdin
     #[arg(value_name = "FILE", value_parser = input::path())]
     pub(crate) file: PathBuf,
+    /// Keep users that the target already has
+    #[arg(long)]
+    pub(crate) keep_existing: bool,
+    /// Replace users that the target already has
+    #[arg(long, conflicts_with = "keep_existing")]
+    pub(crate) replace: bool,
 }
 
 /// Arguments of `export`.

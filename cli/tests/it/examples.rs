@@ -245,6 +245,10 @@ pub fn run_backups(
     examples.sort_by_key(|example| steps.iter().position(|step| example.contains(step)).unwrap());
     let mut mistake = vec!["CONFIG SET journal-retention 1h", "SET user:1 ada", "FLUSHALL"];
     for example in examples {
+        if example.contains(" import ") {
+            // The file is an export of this server, and an import replaces no key.
+            alone.redis("DEL greeting");
+        }
         if example.contains(" changes ") {
             mistake.drain(..).for_each(|line| assert_eq!(alone.redis(line), "OK"));
         }

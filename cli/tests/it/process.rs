@@ -267,9 +267,10 @@ fn no_variable_means_two_things() {
         "allow-cross-slot allow-stale allow-uncompared at-cut backup backup bytes-per-second \
          commands-per-second cut-over cut-over database dry-run follow follow from from-ca \
          from-cert from-key from-password-file from-skip-hostname-check full-copy full-copy \
-         in-place into-database keep keep-days keep-existing keep-source-writable \
+         in-place into-database keep keep-days keep-existing keep-existing keep-source-writable \
          keep-source-writable labels lost lost max-element-size max-pause max-pause \
          max-spool-size max-wait merge min-regions name new-token preflight quiet-period replace \
+         replace replace \
          replicas resume-writes scan skip-unsupported split split-size spool-dir \
          store-limit to to to-ca to-cert to-key to-password-file to-skip-hostname-check \
          token-file watch without-source write yes"

@@ -427,7 +427,7 @@ impl<'a> Applier<'a> {
         read: impl FnOnce(&mut Loader<'_, 's>) -> Result<(), MigrateError>,
     ) -> Result<Counts, MigrateError> {
         // Clients see partial data anyway, and a temporary key would limit the size of a value.
-        let options = Options { in_place: true, keep_existing: false, ..self.options.clone() };
+        let options = Options { in_place: true, replace: true, ..self.options.clone() };
         let (stores, writes, this) = (self.stores, self.writes, Mutex::new(self));
         let detour =
             |batch: &Batch| this.lock().unwrap_or_else(PoisonError::into_inner).loaded(batch);
@@ -443,7 +443,8 @@ impl<'a> Applier<'a> {
                 is_unclaimed: false,
             });
             let counts = Counts::default();
-            let mut loader = Loader { options: &options, status, now_ms: 0, output, counts };
+            let mut loader =
+                Loader { options: &options, status, now_ms: 0, output, existing: None, counts };
             let mut outcome = read(&mut loader);
             if let Some(mut output) = loader.output.take() {
                 outcome = outcome.and_then(|()| output.flush());

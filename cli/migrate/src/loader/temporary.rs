@@ -12,6 +12,9 @@ use super::{Output, TEMPORARY_TTL, key_in_words};
 use crate::error::{ErrorKind, MigrateError};
 use crate::sender::Batch;
 
+/// What the names of temporary keys and claims begin with.
+pub(crate) const TEMPORARY_PREFIX: &str = "neoctl:import:";
+
 impl Output<'_> {
     /// Takes `key` over from any other import, and returns the temporary name for it.
     pub(super) fn claim(&mut self, database: u64, key: &[u8]) -> Result<Vec<u8>, MigrateError> {
@@ -79,5 +82,5 @@ pub(super) fn temporary_name(key: &[u8]) -> Vec<u8> {
     let slot = slot_of(key);
     let tag = (0..=u32::MAX).find(|tag| slot_of(tag.to_string().as_bytes()) == slot).unwrap_or(0);
     let digest = hex::encode(Sha256::digest(key));
-    format!("neoctl:import:{{{tag}}}:{digest:.20}").into_bytes()
+    format!("{TEMPORARY_PREFIX}{{{tag}}}:{digest:.20}").into_bytes()
 }

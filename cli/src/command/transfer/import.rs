@@ -20,7 +20,7 @@ struct Imported {
     from: String,
     dry_run: bool,
     keys: Number,
-    /// Keys that the target had, with `--keep-existing`.
+    /// Keys that the target had, and still has.
     kept: Number,
     expired: Number,
     unsupported: Number,
@@ -51,23 +51,22 @@ pub(super) fn run(
     if let (Some(live), true) = (job.live(), options.preflight) {
         return super::preflight::run(args, &job, live, environment);
     }
-    let existing = if options.keep_existing { "keep" } else { "replace" };
     let plan = Plan::new(match (options.full_copy, options.follow) {
         (true, _) => format!("delete the target's keys, and write those of {}", job.place),
         (false, true) => format!("write the keys of {}, and follow its writes", job.place),
         _ if job.options.is_aof => format!("replay {} into the empty target", job.place),
-        _ => format!("write the keys of {}, and {existing} those that exist", job.place),
+        _ if options.replace => {
+            format!("write the keys of {}, and replace those that exist", job.place)
+        }
+        _ => format!("write the keys of {}", job.place),
     });
     let token = plan.allow(args.guard, environment)?;
     let target = token.map(|it| Destination::find(args, Some(it), environment)).transpose()?;
     let progress = &mut Stderr::new(environment.stderr, environment.stderr_is_terminal);
     let mut io = Io { stdin: environment.stdin, progress, now_ms: environment.now_ms };
     let (counts, header) = match target {
-        Some(Destination { stores, survey, header, mut lister }) => {
-            job.note_merge(&mut lister, io.progress);
-            // Its sessions would stay open for as long as the import follows.
-            drop(lister);
-            (job.run(&stores, &survey, &mut io)?, Some(header))
+        Some(Destination { stores, survey, header, lister }) => {
+            (job.run(&stores, &survey, lister, &mut io)?, Some(header))
         }
         None => (job.check(&mut io)?, None),
     };

@@ -1,8 +1,10 @@
 //! `import-users`: creating the users of an ACL file, by one ACL SETUSER each.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read;
 
+use neokv_migrate::redis::in_words;
 use neokv_redis::command::acl::file::{self, FileUser};
 use neokv_resp::client::Value;
 use serde::Serialize;
@@ -32,15 +34,31 @@ pub(super) fn run(
     options: &ImportUsers,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let (from, users) = read(options, environment)?;
-    let plan = Plan::new(format!("create the users of {from}, and replace those that exist"));
-    let names = users.iter().map(|user| user.name.clone()).collect();
-    let answer = ImportedUsers { from, dry_run: args.guard.dry_run, users: names };
+    let (from, mut users) = read(options, environment)?;
+    let replacing = if options.replace { ", and replace those that exist" } else { "" };
+    let plan = Plan::new(format!("create the users of {from}{replacing}"));
+    let answer = |users: &[FileUser]| ImportedUsers {
+        from: from.clone(),
+        dry_run: args.guard.dry_run,
+        users: users.iter().map(|user| user.name.clone()).collect(),
+    };
     let Some(token) = plan.allow(args.guard, environment)? else {
-        return print(&answer, None, &args.output, environment);
+        return print(&answer(&users), None, &args.output, environment);
     };
     let Destination { stores, header, .. } = Destination::find(args, Some(token), environment)?;
     let (address, mut connection) = stores.connect_to_any()?;
+    if !options.replace {
+        let listed = connection.call(&["ACL", "LIST"])?;
+        let conflicts = conflicts(&listed, &users).map_err(|why| refused(&address, why))?;
+        if !conflicts.is_empty() && !options.keep_existing {
+            let why = format!("it has other rules or passwords for {conflicts:?}");
+            return Err(refused(&address, why));
+        }
+        users.retain(|user| !conflicts.contains(&user.name));
+        for name in conflicts {
+            environment.note(&format!("kept the target's user {name:?}"));
+        }
+    }
     for (done, user) in users.iter().enumerate() {
         if let Value::Error(why) = connection.call(&user.command)? {
             return Err(CliError::Transfer {
@@ -52,7 +70,36 @@ pub(super) fn run(
             });
         }
     }
-    print(&answer, Some(&header), &args.output, environment)
+    print(&answer(&users), Some(&header), &args.output, environment)
+}
+
+/// The names of those `users` that a reply to ACL LIST has with other rules.
+fn conflicts(listed: &Value, users: &[FileUser]) -> Result<Vec<String>, String> {
+    let Value::Array(lines) = listed else {
+        return Err(format!("ACL LIST answered {}", in_words(listed)));
+    };
+    let mut existing = BTreeMap::new();
+    for line in lines {
+        let Value::Bulk(line) = line else { continue };
+        existing.extend(file::parse(line)?.into_iter().map(|user| (user.name, user.command)));
+    }
+    // Every server begins with this user, so nobody has chosen its rules.
+    for initial in file::parse(b"user default on nopass ~* &* +@all")? {
+        existing.retain(|_, command| *command != initial.command);
+    }
+    let differs = |user: &&FileUser| existing.get(&user.name).is_some_and(|it| *it != user.command);
+    Ok(users.iter().filter(differs).map(|user| user.name.clone()).collect())
+}
+
+fn refused(address: &str, why: String) -> CliError {
+    CliError::Transfer {
+        code: &Code::NOT_EMPTY,
+        what: "the import could replace users of the target",
+        place: address.to_owned(),
+        why,
+        hint: "add --replace to overwrite them, or --keep-existing to keep them; nothing was \
+               imported",
+    }
 }
 
 /// The input in words, and its users.
