@@ -52,6 +52,8 @@ enum Program {
     Member(Vec<OsString>),
     Redis,
     Valkey(PathBuf),
+    /// The Redis or Valkey at this path, which saves as it does by default.
+    Stock(PathBuf),
     Kvrocks,
     Etcd,
     Prometheus,
@@ -130,6 +132,12 @@ impl Server {
         Server::start(Program::Valkey(program.into()), &[], extra, None)
     }
 
+    /// Starts the Redis or Valkey at this path with nothing but its address, its directory and
+    /// these further arguments.
+    pub fn stock(program: &Path, extra: &[&str]) -> io::Result<Server> {
+        Server::start(Program::Stock(program.into()), &[], extra, None)
+    }
+
     /// Starts `kvrocks` with these variables and further arguments (`--workers 8`, ...).
     pub fn kvrocks(environment: &[(&str, &OsStr)], extra: &[&str]) -> io::Result<Server> {
         Server::start(Program::Kvrocks, environment, extra, None)
@@ -190,7 +198,9 @@ impl Server {
             Program::Neokv(binary) => self.start_ours(&[binary.into()]),
             Program::Member(command) => self.start_ours(&command),
             Program::Redis => self.start_redis("redis-server"),
-            Program::Valkey(program) => self.start_redis(&program.to_string_lossy()),
+            Program::Valkey(program) | Program::Stock(program) => {
+                self.start_redis(&program.to_string_lossy())
+            }
             Program::Kvrocks => self.start_kvrocks(),
             Program::Etcd => self.start_etcd(),
             Program::Prometheus => self.start_prometheus(),
@@ -292,8 +302,11 @@ impl Server {
         std::fs::create_dir_all(&self.data)?;
         let port = self.kept_port()?.to_string();
         let mut command = Command::new(program);
-        command.args(["--port", &port, "--bind", "127.0.0.1", "--save", "", "--dir"]);
+        command.args(["--port", &port, "--bind", "127.0.0.1", "--dir"]);
         command.arg(&self.data);
+        if !matches!(self.program, Program::Stock(_)) {
+            command.args(["--save", ""]);
+        }
         self.start_silent(command, program)
     }
 

@@ -35,6 +35,8 @@ mod connections;
 #[cfg(test)]
 mod crash;
 #[cfg(test)]
+mod defaults;
+#[cfg(test)]
 mod disk;
 #[cfg(test)]
 mod elastic;

@@ -2,10 +2,14 @@
 //! RESTORE. Redis itself decides whether two data sets are equal.
 
 mod aof;
+mod boundaries;
 mod cutover;
+mod defaults;
+mod existing;
 mod fields;
 mod follow;
 mod json;
+mod kvrocks;
 mod mirror;
 mod save;
 mod sources;
@@ -285,7 +289,7 @@ fn two_imports_of_one_large_key_do_not_mix_their_pieces() {
 
 #[test]
 fn two_in_place_imports_of_one_large_key_do_not_mix_their_pieces() {
-    race_two_imports(&["--in-place"], "big");
+    race_two_imports(&["--in-place", "--replace"], "big");
 }
 
 #[test]
@@ -328,16 +332,6 @@ fn race_two_imports(flags: &[&str], pattern: &str) {
     assert!(second.status.success(), "{second:?}");
     check(&mut connection, &[("DBSIZE", "1"), ("STRLEN big", "10000000")]);
     assert!(!ask(&mut connection, "GET big").contains('a'));
-}
-
-#[test]
-fn a_database_that_is_merged_into_another_is_noted() {
-    let (redis, server) = (redis_with(&[], &[&["SET text first"], DATABASE_3]), neokv(&[]));
-    let file = saved(&redis);
-    for (database, is_noted) in [("--database=0", false), ("--database=3", true)] {
-        let (_, notes) = succeed(&server, &["import", &file, database, "--into-database=0", "-w"]);
-        assert_eq!(notes.contains("already has keys"), is_noted, "{notes}");
-    }
 }
 
 #[test]
@@ -391,7 +385,7 @@ fn libraries_come_in_and_go_out() {
         run_all(&mut connection, &["FUNCTION FLUSH", &LIBRARY.replace("'f'", "'old'")]);
         succeed(&server, &[&import[..], &["--keep-existing"]].concat());
         check(&mut connection, &[("FCALL old 0", "nil")]);
-        assert_eq!(succeed(&server, &import).0["libraries"], 1);
+        assert_eq!(succeed(&server, &[&import[..], &["--replace"]].concat()).0["libraries"], 1);
         assert_eq!(listed(&server), listed(&redis));
     }
     let (dir, port) = (tempfile::tempdir().unwrap(), server.port().to_string());
@@ -423,9 +417,9 @@ fn options_decide_about_unsupported_data_and_existing_keys() {
     let counts = ["keys", "kept", "unsupported", "other_databases"].map(|it| answer[it].as_u64());
     assert_eq!(counts, [1, 3, 1, 2].map(Some));
     check(&mut connection, &[("MGET a b c d", r#"["old" "new" "old" "old"]"#), ("DBSIZE", "4")]);
-    with(&[]);
+    with(&["--replace"]);
     check(&mut connection, &[("GET a", "\"new\""), ("TYPE c", "set"), ("STRLEN d", "5000003")]);
-    with(&["--database", "3", "--into-database", "0"]);
+    with(&["--database", "3", "--into-database", "0", "--replace"]);
     check(&mut connection, &[("GET text", "\"other\"")]);
 }
 

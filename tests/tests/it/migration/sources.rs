@@ -141,7 +141,7 @@ fn gzip_is_recognised_by_its_content() {
 fn writes_during_a_copy_are_noted() {
     let (redis, server) = (redis_with(&[], &[&["SET a 1"]]), neokv(&[]));
     let from = format!("redis://127.0.0.1:{}", redis.port());
-    let notes = || succeed(&server, &["import", "--from", &from, "-w"]).1;
+    let notes = || succeed(&server, &["import", "--from", &from, "-w", "--replace"]).1;
     assert!(!notes().contains("took writes"));
     let mut source = redis.connect().unwrap();
     run_all(&mut source, &["CONFIG SET repl-diskless-sync-delay 600"]);

@@ -80,3 +80,33 @@ fn a_file_is_read_as_editors_save_it() {
     std::fs::write(&file, &little[..9]).unwrap();
     assert!(fail(&server, &import, 2).contains("not valid UTF-16"));
 }
+
+#[test]
+fn users_are_replaced_only_on_request() {
+    let (file, server) = (tempfile::NamedTempFile::new().unwrap(), Server::neokv(&[]).unwrap());
+    let import = ["import-users", file.path().to_str().unwrap(), "-w"];
+    let logs_in =
+        |login: &str| ask(&mut server.connect().unwrap(), &format!("AUTH {login}")) == "OK";
+    run_all(&mut server.connect().unwrap(), &["ACL SETUSER ada on >old"]);
+    std::fs::write(&file, "user ada on >new\nuser bob on >b ~a:* +get (~b +set)\n").unwrap();
+    let said = fail(&server, &import, 4);
+    assert!(said.contains("ada") && said.contains("--replace"), "{said}");
+    assert_eq!(["ada old", "bob b"].map(logs_in), [true, false]);
+    let (answer, _) = succeed(&server, &[&import[..], &["--keep-existing"]].concat());
+    assert_eq!(answer["users"], serde_json::json!(["bob"]));
+    assert_eq!(["ada old", "bob b"].map(logs_in), [true, true]);
+    succeed(&server, &[&import[..], &["--replace"]].concat());
+    assert_eq!(["ada old", "ada new"].map(logs_in), [false, true]);
+    succeed(&server, &import);
+}
+
+#[test]
+fn the_open_default_user_of_a_file_does_not_remove_a_password() {
+    let (file, server) = (tempfile::NamedTempFile::new().unwrap(), Server::neokv(&[]).unwrap());
+    run_all(&mut server.connect().unwrap(), &["ACL SETUSER default >sesame"]);
+    std::fs::write(&file, "user default on nopass ~* &* +@all\n").unwrap();
+    let mut import = neoctl(&server, &["import-users", file.path().to_str().unwrap(), "-w"]);
+    let output = import.env("NEOKV_PASSWORD", "sesame").output().unwrap();
+    assert!(ask(&mut server.connect().unwrap(), "GET a").starts_with("-NOAUTH"));
+    assert_eq!(output.status.code(), Some(4), "{output:?}");
+}

@@ -1,0 +1,141 @@
+//! Every feature once with no option changed. Most other tests turn off fsync, shorten a timer or
+//! choose their Regions, which can hide a fault that every user would meet.
+
+use neokv_resp::inline::split_args;
+use neokv_tests::client::Connection;
+use neokv_tests::cluster::{Cluster, Options};
+use neokv_tests::migration::Tool;
+use neokv_tests::process::{Server, built_binary};
+
+use crate::backup::{path, run};
+use crate::support::{ask, check, info, number, show, until};
+
+/// Writes of every kind, each of which may take effect twice.
+const WRITES: &[&str] = &[
+    "FT.CREATE books PREFIX 1 book: SCHEMA genre TAG",
+    "FUNCTION LOAD REPLACE \"#!lua name=shop\\n\
+     redis.register_function('f', function() return 7 end)\"",
+    "ACL SETUSER ada on >sesame ~* +get",
+    "SET text hello EX 99999",
+    "HSET book:1 genre poetry",
+    "HEXPIREAT book:1 4102444800 FIELDS 1 genre",
+    "SADD set a",
+    "ZADD zset 1 a",
+    "PFADD sketch a",
+    "JSON.SET document $ [1]",
+    "XGROUP CREATE stream readers $ MKSTREAM",
+    "EVAL \"return redis.call('set', KEYS[1], 1)\" 1 scripted",
+];
+
+const READS: &[(&str, &str)] = &[
+    ("GET text", "\"hello\""),
+    ("HEXPIRETIME book:1 FIELDS 1 genre", "[4102444800]"),
+    ("SMEMBERS set", "[\"a\"]"),
+    ("ZRANK zset a", "0"),
+    ("PFCOUNT sketch", "1"),
+    ("JSON.GET document", "\"[1]\""),
+    ("XPENDING stream readers - + 1", "[]"),
+    ("GET scripted", "\"1\""),
+    ("FCALL f 1 text", "7"),
+    ("ACL DRYRUN ada GET text", "OK"),
+    ("FT.SEARCH books @genre:{poetry} NOCONTENT", "[1 \"book:1\"]"),
+];
+
+/// Waits for the answer to each of [`READS`]: an index is built in the background.
+fn check_reads(mut ask: impl FnMut(&str) -> String) {
+    for (line, expected) in READS {
+        until(line, || ask(line) == *expected);
+    }
+}
+
+fn check_server(server: &Server) {
+    let client = &mut server.connect().unwrap();
+    check_reads(|line| ask(client, line));
+}
+
+fn filled_server() -> Server {
+    let server = Server::neokv(&[]).unwrap();
+    let client = &mut server.connect().unwrap();
+    for line in WRITES {
+        let reply = ask(client, line);
+        assert!(!reply.starts_with('-'), "{line}: {reply}");
+    }
+    server
+}
+
+#[test]
+fn a_server_keeps_everything_through_a_kill_and_a_backup() {
+    let mut server = filled_server();
+    server.kill().unwrap();
+    server.restart().unwrap();
+    check_server(&server);
+    let folder = tempfile::tempdir().unwrap();
+    let [backups, restored] = ["backups", "restored"].map(|name| path(folder.path(), name));
+    run(&format!("--dir {} verify", server.data().display()));
+    run(&format!("--dir {} backup create {backups}", server.data().display()));
+    run(&format!("--dir {restored} restore {backups} -w"));
+    check_server(&Server::neokv_in(restored.as_ref(), &[]).unwrap());
+}
+
+#[test]
+fn a_server_is_restored_to_a_point_in_time() {
+    let server = filled_server();
+    let client = &mut server.connect().unwrap();
+    check(client, &[("CONFIG SET journal-retention 1d", "OK")]);
+    let folder = tempfile::tempdir().unwrap();
+    let [backups, restored] = ["backups", "restored"].map(|name| path(folder.path(), name));
+    let neoctl = |line: String| {
+        let mut command = std::process::Command::new(built_binary("neoctl").unwrap());
+        command.args(line.split(' '));
+        command
+    };
+    let dir = server.data().display();
+    run(&format!("--dir {dir} backup create {backups}"));
+    let _archiver = Tool::start(&mut neoctl(format!("--dir {dir} backup follow {backups}")));
+    check(client, &[("SET late 1", "OK"), ("FLUSHDB", "OK"), ("SET later 1", "OK")]);
+    assert!(ask(client, "XREAD STREAMS __changes__ 0").contains("late"));
+    let found = run(&format!("--dir {dir} changes --op flush"));
+    let id = found["changes"][0]["id"].as_str().unwrap_or_else(|| panic!("{found}"));
+    let mut restore = neoctl(format!("--dir {restored} restore {backups} --to {id} -w"));
+    until("the archive", || restore.output().unwrap().status.success());
+    let restored = Server::neokv_in(restored.as_ref(), &[]).unwrap();
+    check(&mut restored.connect().unwrap(), &[("MGET text late later", r#"["hello" "1" nil]"#)]);
+}
+
+#[test]
+fn a_server_wakes_its_clients_and_frees_expired_keys() {
+    let server = Server::neokv(&[]).unwrap();
+    let [mut client, mut waiter, mut subscriber] = [(); 3].map(|()| server.connect().unwrap());
+    let received = |connection: &mut Connection| show(&connection.receive().unwrap());
+    waiter.send_lines(&["BLPOP queue 0"]).unwrap();
+    until("the waiter", || info(&mut client, "clients", "blocked_clients") == 1);
+    check(&mut client, &[("MULTI", "OK"), ("RPUSH queue job", "QUEUED"), ("EXEC", "[1]")]);
+    assert_eq!(received(&mut waiter), r#"["queue" "job"]"#);
+
+    ask(&mut subscriber, "SUBSCRIBE __keyevent@0__:expired");
+    check(&mut client, &[("CONFIG SET notify-keyspace-events Ex", "OK"), ("SET k v PX 1", "OK")]);
+    assert_eq!(received(&mut subscriber), r#"["message" "__keyevent@0__:expired" "k"]"#);
+    assert_eq!(number(&mut client, "DBSIZE"), 0);
+}
+
+#[test]
+fn a_cluster_keeps_everything_through_a_failover_and_a_backup() {
+    let mut cluster = Cluster::start(Options::default()).unwrap();
+    cluster.wait_until_whole().unwrap();
+    let call = |cluster: &Cluster, line: &str| {
+        let words = split_args(line.as_bytes()).unwrap();
+        let words: Vec<&str> = words.iter().map(|word| str::from_utf8(word).unwrap()).collect();
+        cluster.client().insist(&words).map_or_else(|error| format!("-{error}"), |it| show(&it))
+    };
+    for line in WRITES {
+        call(&cluster, line);
+    }
+    check_reads(|line| call(&cluster, line));
+    cluster.kill(cluster.busiest().unwrap()).unwrap();
+    check_reads(|line| call(&cluster, line));
+    let folder = tempfile::tempdir().unwrap();
+    let [backups, restored] = ["backups", "restored"].map(|name| path(folder.path(), name));
+    until("a backup", || cluster.neoctl(&format!("backup create {backups}")).is_ok());
+    run(&format!("--dir {restored} restore {backups} -w"));
+    check_server(&Server::neokv_in(restored.as_ref(), &[]).unwrap());
+}
