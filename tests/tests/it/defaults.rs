@@ -139,3 +139,25 @@ fn a_cluster_keeps_everything_through_a_failover_and_a_backup() {
     run(&format!("--dir {restored} restore {backups} -w"));
     check_server(&Server::neokv_in(restored.as_ref(), &[]).unwrap());
 }
+
+#[test]
+fn a_store_of_the_default_cluster_that_leads_nothing_is_a_replica() {
+    let cluster = Cluster::start(Options::default()).unwrap();
+    cluster.wait_until_whole().unwrap();
+    cluster.client().insist(&["HSET", "book:1", "genre", "poetry"]).unwrap();
+    let leads_nothing = |store: &usize| cluster.led_by(*store).unwrap().is_empty();
+    let follower = cluster.running().into_iter().find(leads_nothing).unwrap();
+    let mut client = Connection::open(cluster.address(follower).unwrap().port()).unwrap();
+    check(
+        &mut client,
+        &[
+            ("FT.CREATE books PREFIX 1 book: SCHEMA genre TAG", "OK"),
+            ("FLUSHALL", "-READONLY You can't write against a read only replica."),
+            ("FT._LIST", r#"["books"]"#),
+            ("DBSIZE", "1"),
+            ("KEYS *", r#"["book:1"]"#),
+            ("SCAN 0", r#"["0" ["book:1"]]"#),
+            ("RANDOMKEY", r#""book:1""#),
+        ],
+    );
+}
