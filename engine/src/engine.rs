@@ -342,7 +342,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Makes everything written so far durable.
+    /// Makes everything written so far durable, also while the disk is full.
     ///
     /// # Errors
     /// The sync failed. Nobody knows what the disk holds then: stop the process.
@@ -379,29 +379,22 @@ impl Engine {
         let Some(notes) = &self.0.notes else {
             return Err(EngineError::Invalid { detail: "the store is open read-only".into() });
         };
-        if self.0.health.is_full() {
-            self.resume()?;
-        }
-        let db = self.0.db.raw();
-        let written = match batch {
-            Some(batch) => notes.write(batch, |batch| {
-                self.0.padding.wrote(batch.size_in_bytes());
-                db.write_opt(batch, &self.0.writes)
-            }),
-            None => Ok(()),
-        };
-        let written = written.and_then(|()| match durability {
-            Durability::Buffered => Ok(()),
-            Durability::Synced => {
-                self.pad_log();
-                notes.sync(|| db.flush_wal(true), |write| self.log_of(write))
+        self.0.health.check_fatal()?;
+        if let Some(batch) = batch {
+            if self.0.health.is_full() {
+                self.resume()?;
             }
-        });
-        let written = written.map_err(EngineError::from_rocksdb);
-        if let Err(error) = &written {
-            self.note_failure(error);
+            let written = notes.write(batch, |batch| {
+                self.0.padding.wrote(batch.size_in_bytes());
+                self.0.db.raw().write_opt(batch, &self.0.writes)
+            });
+            written.map_err(EngineError::from_rocksdb).inspect_err(|it| self.note_failure(it))?;
         }
-        written
+        if durability == Durability::Synced {
+            self.pad_log();
+            notes.sync(|| self.sync_log(), |write| self.log_of(write))?;
+        }
+        Ok(())
     }
 
     /// Notes for [`Engine::health`] that a write failed.

@@ -241,6 +241,18 @@ fn says_no_space(detail: &str) -> bool {
     .any(|text| detail.contains(text))
 }
 
+/// Whether RocksDB has not touched the write-ahead log, because an earlier call on it had failed.
+pub(crate) fn says_log_failed_before(error: &rocksdb::Error) -> bool {
+    let detail: &str = error.as_ref();
+    detail.contains("Writer has previous error") || detail.contains("Seen error. Skip writing")
+}
+
+/// Whether the error is that of an fsync itself.
+pub(crate) fn says_sync_failed(error: &rocksdb::Error) -> bool {
+    let detail: &str = error.as_ref();
+    detail.contains("While fdatasync") || detail.contains("While fsync")
+}
+
 /// What to do about a directory of another format.
 fn format_advice(found: u32) -> &'static str {
     match found {

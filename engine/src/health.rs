@@ -4,16 +4,17 @@
 //! later writes with it; the listener here learns of it at once, and so do the metrics and the
 //! operator.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use rocksdb::event_listener::{
     BackgroundErrorRecoveryInfo, BackgroundErrorStatus, DBBackgroundErrorReason,
-    DBWriteStallCondition, EventListener, MemTableInfo, MutableStatus, WriteStallInfo,
+    DBWriteStallCondition, EventListener, MemTableInfo, MutableStatus, StatusSeverity,
+    WriteStallInfo,
 };
 
-use crate::error::EngineError;
+use crate::error::{EngineError, Result, says_log_failed_before, says_sync_failed};
 use crate::level0::Level0;
 
 /// Whether the store takes writes, and if not, why.
@@ -54,6 +55,10 @@ pub(crate) struct HealthState {
     error: Mutex<Option<(bool, String)>>,
     /// Mirrors `error.is_some()`: what each write asks.
     failed: AtomicBool,
+    /// Why nothing is written or synced any more. Unlike `error`, it is never cleared.
+    fatal: OnceLock<String>,
+    /// Whether RocksDB has taken a full disk for an error from which it cannot resume.
+    pub(crate) needs_reopen: AtomicBool,
     write_behind: Mutex<Option<WriteBehindFailure>>,
     /// Whether that failure is a full disk, or has lasted.
     has_stuck_rows: AtomicBool,
@@ -85,6 +90,9 @@ impl HealthState {
     }
 
     pub(crate) fn of_rocksdb(&self) -> Health {
+        if let Some(detail) = self.fatal.get() {
+            return Health::Failed { detail: detail.clone() };
+        }
         match &*self.error.lock() {
             None => Health::Good,
             Some((true, detail)) => Health::Full { detail: detail.clone() },
@@ -101,6 +109,16 @@ impl HealthState {
             *current = Some((full, error.to_string()));
         }
         self.failed.store(true, Ordering::Release);
+    }
+
+    /// Notes a failure after which the process must stop. Returns the first of these.
+    pub(crate) fn fail_fatally(&self, detail: String) -> EngineError {
+        EngineError::Io { detail: self.fatal.get_or_init(|| detail).clone() }
+    }
+
+    /// Fails if there has been such a failure.
+    pub(crate) fn check_fatal(&self) -> Result<()> {
+        self.fatal.get().map_or(Ok(()), |detail| Err(EngineError::Io { detail: detail.clone() }))
     }
 
     pub(crate) fn clear(&self) {
@@ -139,7 +157,7 @@ impl HealthState {
     }
 
     pub(crate) fn has_failed(&self) -> bool {
-        self.failed.load(Ordering::Acquire)
+        self.failed.load(Ordering::Acquire) || self.fatal.get().is_some()
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -174,15 +192,30 @@ impl EventListener for Listener {
 
     fn on_background_error(&self, reason: DBBackgroundErrorReason, status: MutableStatus) {
         let Err(error) = status.result() else { return };
+        if matches!(reason, DBBackgroundErrorReason::KMemTable) && says_log_failed_before(error) {
+            // A flush has tried to close a log whose last append had failed. RocksDB would take
+            // this echo for fatal. Without it, the flush fails with the error of that append.
+            status.reset();
+            return;
+        }
+        if matches!(reason, DBBackgroundErrorReason::KWriteCallback) && says_sync_failed(error) {
+            // Also for lack of space, and whichever thread has asked for the sync.
+            tracing::error!(%error, "failed to sync the write-ahead log");
+            self.0.fail_fatally(error.to_string());
+            return;
+        }
         let error = EngineError::from_rocksdb(error.clone());
-        let is_compaction = matches!(reason, DBBackgroundErrorReason::KCompaction);
-        if is_compaction && matches!(error, EngineError::NoSpace { .. }) {
+        let is_full = matches!(error, EngineError::NoSpace { .. });
+        if is_full && matches!(reason, DBBackgroundErrorReason::KCompaction) {
             // Its inputs are unchanged, and writes go on. RocksDB would keep the error until the
             // store is opened again.
             tracing::warn!(%error, "a compaction ran out of disk space");
             self.0.compactions_without_space.fetch_add(1, Ordering::Release);
             status.reset();
             return;
+        }
+        if is_full && matches!(status.severity(), StatusSeverity::KFatalError) {
+            self.0.needs_reopen.store(true, Ordering::Release);
         }
         tracing::error!(%error, ?reason, "RocksDB background flush or compaction failed");
         self.0.fail(&error);
@@ -250,5 +283,15 @@ mod tests {
         assert!(state.is_full());
         state.clear();
         assert_eq!(state.current(), Health::Good);
+    }
+
+    #[test]
+    fn neither_a_full_disk_nor_a_resume_hides_a_failed_sync() {
+        let state = HealthState::default();
+        state.fail_fatally("sync failed".into());
+        state.fail(&EngineError::NoSpace { detail: "full".into() });
+        assert_eq!(state.current(), Health::Failed { detail: "sync failed".into() });
+        state.clear();
+        assert!(state.has_failed() && state.check_fatal().is_err());
     }
 }

@@ -10,6 +10,9 @@ use crate::error::Result;
 use crate::families;
 use crate::range::KeyRange;
 
+/// Free bytes with which a file system still creates a file.
+const NEW_FILE_BYTES: usize = 256 << 10;
+
 impl Engine {
     /// Writes everything that is only in memory to files and waits for it.
     ///
@@ -25,11 +28,11 @@ impl Engine {
     /// # Errors
     /// The file could not be written.
     pub fn flush_family(&self, family: Family) -> Result<()> {
-        // A flush closes the write-ahead log. If a full disk has failed that log, RocksDB takes the
-        // second error for fatal, and never resumes.
         if self.0.health.is_full() {
             self.resume()?;
         }
+        // A flush begins a new write-ahead log. RocksDB never resumes if it cannot create that.
+        self.check_space_for(NEW_FILE_BYTES)?;
         let mut options = FlushOptions::default();
         options.set_wait(true);
         Ok(self.0.db.raw().flush_cf_opt(self.0.db.handle(family), &options)?)

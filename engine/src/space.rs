@@ -212,6 +212,10 @@ impl Engine {
             let detail = format!("No space left on device: {free} bytes free, {needed} needed");
             return Err(EngineError::NoSpace { detail });
         }
+        if self.0.health.needs_reopen.load(Ordering::Acquire) {
+            let detail = format!("only a restart lets RocksDB write again after: {detail}");
+            return Err(self.0.health.fail_fatally(detail));
+        }
         // Cleared first, so that an error that comes up meanwhile is not forgotten.
         self.0.health.clear();
         if let Err(error) = self.0.db.raw().resume() {

@@ -95,9 +95,9 @@ impl SyncedNotes {
     /// `log_of` tells which log holds a write.
     pub(crate) fn sync(
         &self,
-        sync: impl FnOnce() -> Result,
+        sync: impl FnOnce() -> crate::error::Result<()>,
         log_of: impl FnOnce(u64) -> u64,
-    ) -> Result {
+    ) -> crate::error::Result<()> {
         let written = self.written.load(Ordering::Acquire);
         let started = Instant::now();
         sync()?;

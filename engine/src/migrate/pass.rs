@@ -113,7 +113,7 @@ impl<'a> Pass<'a> {
         let batch = std::mem::take(&mut self.batch);
         notes.write(batch, |batch| self.db.write_opt(batch, &WriteOptions::default()))?;
         // Recovery takes an unknown log for the newest, and all of these writes are synced.
-        Ok(notes.sync(|| self.db.flush_wal(true), |_| u64::MAX)?)
+        notes.sync(|| Ok(self.db.flush_wal(true)?), |_| u64::MAX)
     }
 }
 

@@ -7,7 +7,7 @@ use neokv_encoding::family::Family;
 use neokv_engine::{Action, Durability, Engine, EngineError, Health, KeyRange, Options};
 
 use crate::small_disk::small_disk;
-use crate::support::options;
+use crate::support::{open, options};
 
 #[test]
 fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
@@ -79,6 +79,83 @@ fn check(engine: &Engine, records: u32) {
             "{n}"
         );
     }
+}
+
+/// Appends what cannot fit a disk of which only `free` bytes are left, as another writer might.
+fn fail_an_append(engine: &Engine, filler: &Path, free: u64) {
+    let stat = rustix::fs::statvfs(engine.dir()).unwrap();
+    let length = (stat.f_bavail * stat.f_frsize).saturating_sub(free);
+    std::fs::write(filler, vec![0; length.try_into().unwrap()]).unwrap();
+    let mut batch = engine.log_batch();
+    batch.put(Family::RaftLog, b"large", vec![1; 8 << 20]);
+    let error = engine.write_log(batch, Durability::Buffered).unwrap_err();
+    assert!(matches!(error, EngineError::NoSpace { .. }), "{error}");
+}
+
+#[test]
+fn a_failed_append_does_not_fail_the_sync_of_earlier_writes() {
+    let test = "full_disk::a_failed_append_does_not_fail_the_sync_of_earlier_writes";
+    let Some(disk) = small_disk(test, 32) else { return };
+    let engine = open(&disk.join("store"));
+    let mut batch = engine.log_batch();
+    batch.put(Family::RaftLog, b"entry", b"");
+    engine.write_log(batch, Durability::Buffered).unwrap();
+    let synced = neokv_engine::identity::synced_sequence(&engine);
+    let before = synced.get();
+    fail_an_append(&engine, &disk.join("filler"), 0);
+    engine.sync().unwrap();
+    assert!(synced.get() > before);
+    std::fs::remove_file(disk.join("filler")).unwrap();
+    write(&engine, 0).unwrap();
+}
+
+#[test]
+fn a_flush_that_meets_a_failed_append_does_not_keep_the_store_from_resuming() {
+    let test =
+        "full_disk::a_flush_that_meets_a_failed_append_does_not_keep_the_store_from_resuming";
+    let Some(disk) = small_disk(test, 32) else { return };
+    let engine = open(&disk.join("store"));
+    let filler = disk.join("filler");
+    for round in 0..30 {
+        write(&engine, round).unwrap();
+        std::fs::File::create(&filler).unwrap();
+        let log = engine.wal_file_bytes();
+        std::thread::scope(|scope| {
+            let append = scope.spawn(|| fail_an_append(&engine, &filler, 6 << 20));
+            // The flush then finds the store in good health, and queues behind the append.
+            while engine.wal_file_bytes() < log + (1 << 20) && !append.is_finished() {}
+            if let Err(error) = engine.flush_family(Family::Metadata) {
+                assert!(matches!(error, EngineError::NoSpace { .. }), "{error}");
+            }
+        });
+        std::fs::remove_file(&filler).unwrap();
+        engine.resume().unwrap();
+        engine.wait_for_background_work().unwrap();
+    }
+    check(&engine, 30);
+}
+
+#[test]
+fn a_store_that_could_not_create_a_log_asks_for_a_restart() {
+    let test = "full_disk::a_store_that_could_not_create_a_log_asks_for_a_restart";
+    let Some(disk) = small_disk(test, 32) else { return };
+    let limit_files = |files: u64| {
+        let options = format!("remount,nr_inodes={files}");
+        let mut mount = std::process::Command::new("mount");
+        mount.args(["--options-mode=ignore", "-o", &options]).arg(&disk);
+        assert!(mount.status().unwrap().success());
+    };
+    let engine = open(&disk.join("store"));
+    write(&engine, 0).unwrap();
+    limit_files(100);
+    (0..100).for_each(|n| _ = std::fs::File::create(disk.join(n.to_string())));
+    engine.flush_family(Family::Metadata).unwrap_err();
+    limit_files(1000);
+    assert_eq!(write(&engine, 1).unwrap_err().action(), Action::Stop);
+    drop(engine);
+    let engine = open(&disk.join("store"));
+    write(&engine, 1).unwrap();
+    check(&engine, 2);
 }
 
 #[test]

@@ -19,7 +19,8 @@
 //! * **A sync fails**, for whatever reason, a full disk included: the state of the file is unknown.
 //!   The kernel may have dropped the pages that could not be written, and the next fsync would
 //!   succeed without them. So the [`fatal`](crate::Config::fatal) hook is called, which ends the
-//!   process; the next start recovers what is really on the disk. There is no retry.
+//!   process; the next start recovers what is really on the disk. There is no retry. Another
+//!   thread's failed append does not fail a sync.
 //! * **A write fails for another reason, or the thread panics**: the same.
 //!
 //! # What is synced
@@ -357,8 +358,6 @@ impl Batcher {
         self.disk.write(batch).map_err(WriteError::Write)?;
         self.unsynced = self.unsynced.or(Some(started));
         if must_sync {
-            // A disk that is known to be full refuses before it syncs, which is no failed sync.
-            self.disk.resume().map_err(WriteError::Write)?;
             self.disk.sync().map_err(WriteError::Sync)?;
             self.unsynced = None;
         }
@@ -380,12 +379,6 @@ impl Batcher {
 
     /// A sync of its own: the second is over, or the writer ends.
     fn sync(&mut self) {
-        if let Err(error) = self.disk.resume() {
-            tracing::warn!(%error, "Raft log sync is waiting for free disk space");
-            // What is written stays unsynced; the next attempt is a second away.
-            self.unsynced = Some(Instant::now());
-            return;
-        }
         match self.disk.sync() {
             Ok(()) => self.unsynced = None,
             Err(error) => drop(self.fail("failed to sync the Raft log", &error)),
@@ -778,10 +771,6 @@ mod tests {
             }
             self.1.writers.lock().push(thread_name());
             self.0.write_log(batch, Durability::Buffered)
-        }
-
-        fn resume(&self) -> Result<(), EngineError> {
-            Ok(())
         }
 
         fn sync(&self) -> Result<(), EngineError> {

@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use neokv_resp::client::Value;
 use neokv_tests::client::Connection;
 use neokv_tests::process::{Server, neokv_binary};
+use rustix::io::Errno;
 use rustix::process::Signal;
 
 use crate::small_disk::small_disk;
@@ -420,7 +421,7 @@ fn a_damaged_block_is_an_error_that_names_its_file_and_no_wrong_answer() {
 }
 
 /// A library that is loaded before the C library: while the file named by `NEOKV_TEST_BROKEN_DISK`
-/// exists, every sync of every file fails as it does on a disk that has lost what it was given.
+/// exists, every sync of every file fails with the error number in `NEOKV_TEST_SYNC_ERROR`.
 const BROKEN_DISK: &str = r#"
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -431,7 +432,7 @@ const BROKEN_DISK: &str = r#"
 static int sync_or_fail(const char *name, int fd) {
     const char *broken = getenv("NEOKV_TEST_BROKEN_DISK");
     if (broken && access(broken, F_OK) == 0) {
-        errno = EIO;
+        errno = atoi(getenv("NEOKV_TEST_SYNC_ERROR"));
         return -1;
     }
     int (*real)(int) = (int (*)(int))dlsym(RTLD_NEXT, name);
@@ -460,10 +461,18 @@ fn broken_disk_library(folder: &Path) -> PathBuf {
 /// start finds what really is on the disk.
 #[test]
 fn after_a_failed_sync_nothing_is_acknowledged_and_the_process_ends() {
+    [Errno::IO, Errno::NOSPC].into_iter().for_each(fail_a_sync);
+}
+
+fn fail_a_sync(error: Errno) {
+    let error = error.raw_os_error().to_string();
     let folder = tempfile::tempdir().unwrap();
     let (library, broken) = (broken_disk_library(folder.path()), folder.path().join("broken"));
-    let environment =
-        [("LD_PRELOAD", library.as_os_str()), ("NEOKV_TEST_BROKEN_DISK", broken.as_os_str())];
+    let environment = [
+        ("LD_PRELOAD", library.as_os_str()),
+        ("NEOKV_TEST_BROKEN_DISK", broken.as_os_str()),
+        ("NEOKV_TEST_SYNC_ERROR", error.as_ref()),
+    ];
     let mut server = Server::neokv_under(&environment, &[]).unwrap();
     let mut c = server.connect().unwrap();
     for n in 1..=50 {

@@ -7,9 +7,6 @@ pub(super) trait Disk: Send {
     /// Writes a batch, without syncing it.
     fn write(&self, batch: LogBatch) -> Result<(), EngineError>;
 
-    /// Whether the disk takes writes, by what is known; tries to go on after it was full.
-    fn resume(&self) -> Result<(), EngineError>;
-
     /// Makes durable what was written.
     fn sync(&self) -> Result<(), EngineError>;
 }
@@ -17,10 +14,6 @@ pub(super) trait Disk: Send {
 impl Disk for Engine {
     fn write(&self, batch: LogBatch) -> Result<(), EngineError> {
         self.write_log(batch, Durability::Buffered)
-    }
-
-    fn resume(&self) -> Result<(), EngineError> {
-        Engine::resume(self)
     }
 
     fn sync(&self) -> Result<(), EngineError> {
