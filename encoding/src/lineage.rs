@@ -21,8 +21,25 @@ const MAX_RUNS: usize = 128;
 impl Lineage {
     /// Records a start, on a directory whose last write has this sequence number.
     pub fn start(&mut self, incarnation: u64, first_sequence: u64) {
-        self.runs.push(Run { incarnation, first_sequence });
+        self.runs.push(Run { incarnation, first_sequence, is_unfinished: true });
         self.runs.drain(..self.runs.len().saturating_sub(MAX_RUNS));
+    }
+
+    /// Records that the newest run has stopped in order.
+    pub fn finish(&mut self) {
+        if let Some(run) = self.runs.last_mut() {
+            run.is_unfinished = false;
+        }
+    }
+
+    /// Whether the directory may have forgotten marks that it has witnessed since the run of
+    /// `known`, or ever. A crash loses the newest of them.
+    pub fn may_have_forgotten(&self, known: Option<Mark>) -> bool {
+        let position =
+            |known: Mark| self.runs.iter().position(|it| it.incarnation == known.incarnation);
+        let Some(first) = known.map_or(Some(0), position) else { return true };
+        let mut ended = self.runs.iter().skip(first).rev().skip(1);
+        ended.any(|run| run.is_unfinished)
     }
 
     /// The mark of a write of the newest run.
@@ -88,6 +105,16 @@ mod tests {
         let long = lineage(&runs);
         assert_eq!(long.runs.len(), MAX_RUNS);
         assert!(long.contains(&mark(5, 60)) && !long.contains(&mark(999, 2500)));
+    }
+
+    #[test]
+    fn only_a_crash_since_the_known_run_forgets_marks() {
+        let mut witness = lineage(&[(1, 0), (2, 10)]);
+        witness.finish();
+        witness.start(3, 20);
+        let has_forgotten = |run| witness.may_have_forgotten(Some(mark(run, 0)));
+        assert_eq!([1, 2, 3, 99].map(has_forgotten), [true, false, false, true]);
+        assert!(witness.may_have_forgotten(None) && !lineage(&[(1, 0)]).may_have_forgotten(None));
     }
 
     #[test]

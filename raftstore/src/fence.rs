@@ -18,17 +18,19 @@
 //! then its frames carry no sequence number, so a copy that one witness admits leaves no mark
 //! there.
 //!
-//! The meta servers know only the marks that have reached them. So while they do not answer, a
-//! store records which stores it works with. A restarted store *awaits* those witnesses, and the
-//! meta servers cannot vouch in their place, in two cases:
+//! The meta servers know only the marks that have reached them. So in two cases they cannot vouch,
+//! and a restarted store *awaits* its witnesses:
 //!
-//! * Its files are a copy.
-//! * It had run for over a minute without the meta servers. A snapshot of a whole disk looks like
-//!   the original, so only the time is evidence there.
+//! * Its files are a copy. It cannot know what its original went on to promise, so it awaits every
+//!   other voter. One that has crashed since may have lost the very marks that matter, and the copy
+//!   then counts as stale.
+//! * It had run for over a minute without the meta servers, and has recorded which stores it worked
+//!   with. A snapshot of a whole disk looks like the original, so only the time is evidence there.
 //!
 //! Anything else is taken for a power failure, in which machines go dark seconds apart. Waiting
 //! then would turn the loss of one machine into an outage.
 
+mod neighbours;
 #[cfg(test)]
 mod tests;
 mod waiver;
@@ -48,6 +50,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::watch;
 
+use self::waiver::Waiver;
 use crate::clock::Clock;
 use crate::level::ActiveLevel;
 use crate::random::SplitMix64;
@@ -93,11 +96,15 @@ pub struct Fence {
     awaited: Mutex<BTreeSet<u64>>,
     unreported: Mutex<Unreported>,
     is_trusted: AtomicBool,
+    /// Whether this run has started on a copy, for which only the other voters can vouch.
+    is_copy: bool,
+    /// Whether the store has stopped, so that it relies on no further promise.
+    is_closed: AtomicBool,
     /// Whether this run has taken part in a Region.
     has_voted: AtomicBool,
     file: StateFile,
     /// What the file holds, and the witnesses that it waives; locked while it is written.
-    saved: Mutex<(LineageFile, BTreeSet<u64>)>,
+    saved: Mutex<(LineageFile, Waiver)>,
 }
 
 /// What has happened since the meta servers last answered.
@@ -158,22 +165,32 @@ impl Fence {
             }
             read => read?.unwrap_or_default(),
         };
-        let mut waived = waiver::read(&file);
+        let mut waiver = waiver::read(&file);
         let mut own = saved.own.take().unwrap_or_default();
         if accept_stale {
             // The time, because a restored copy does not know the generations that came after it.
             own.generation = own.generation.saturating_add(1).max(Clock::default().now_ms());
             own.stale.clear();
             saved.witnessed.clear();
-            waived.clear();
+            waiver = Waiver::default();
             tracing::warn!("skipping the stale data directory check; writes may be lost");
         } else if !own.stale.is_empty() {
             return Err(FenceError::Stale(own.stale));
         }
+        if waiver.is_copy {
+            let stores = neighbours::read(engine).map_err(io::Error::other)?;
+            tracing::warn!(
+                ?stores,
+                "the data directory is a copy, and votes only after these servers have checked it; \
+                 see docs/recovery.md"
+            );
+            saved.witnessed.extend(stores.into_iter().map(|store| StoreMark { store, mark: None }));
+        }
         let sequence = identity::synced_sequence(engine);
         own.start(SplitMix64::from_entropy().next_u64().max(1), sequence.get());
         saved.own = Some(own.clone());
-        waiver::write(&file, &saved, &waived)?;
+        waiver::write(&file, &saved, &waiver)?;
+        let waived = &waiver.stores;
         let marks = saved.witnessed.iter();
         let awaited = marks.clone().filter(|one| one.mark.is_none()).map(|one| one.store);
         let witnessed = marks.filter_map(|one| Some((one.store, Witnessed::new(one.mark?, None))));
@@ -188,9 +205,11 @@ impl Fence {
             // A copy that is taken from now on must still wait for them.
             unreported: Mutex::new(Unreported { stores: waived.clone(), since: None }),
             is_trusted: AtomicBool::new(accept_stale),
+            is_copy: waiver.is_copy,
+            is_closed: AtomicBool::new(false),
             has_voted: AtomicBool::new(false),
             file,
-            saved: Mutex::new((saved, waived)),
+            saved: Mutex::new((saved, waiver)),
         }))
     }
 
@@ -251,7 +270,7 @@ impl Fence {
     }
 
     /// Lets this store vote without waiting for the other voters: the meta servers have accepted
-    /// its lineage, or nobody could ever stand in for a voter that is down.
+    /// its lineage, or nobody could ever stand in for a voter that is down. A copy still waits.
     pub fn trust(&self) {
         self.is_trusted.store(true, Ordering::Release);
     }
@@ -274,7 +293,7 @@ impl Fence {
     /// The answer of [`may_vote`](Self::may_vote), without counting as a vote.
     #[inline]
     pub(crate) fn is_confirmed(&self, mut others: impl Iterator<Item = u64>) -> bool {
-        let is_confirmed = if self.is_trusted.load(Ordering::Acquire) {
+        let is_confirmed = if self.is_trusted.load(Ordering::Acquire) && !self.is_copy {
             let awaited = self.awaited.lock();
             awaited.is_empty() || others.all(|store| !awaited.contains(&store))
         } else {
@@ -300,6 +319,11 @@ impl Fence {
         why.ok().and_then(|why| why.clone()).unwrap_or_default()
     }
 
+    /// The store has stopped. The next [`save`](Self::save) records that no mark was lost.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+    }
+
     /// Writes the file, if anything has changed. Blocks on disk.
     ///
     /// # Errors
@@ -308,14 +332,18 @@ impl Fence {
     pub fn save(&self) -> io::Result<()> {
         let mut saved = self.saved.lock();
         let stale = self.stale().unwrap_or_default();
-        let own = Some(Lineage { stale, ..self.own.clone() });
+        let mut own = Lineage { stale, ..self.own.clone() };
+        if self.is_closed.load(Ordering::Acquire) {
+            own.finish();
+        }
         let (mut witnessed, unreported) = (self.witnessed(), self.unreported.lock().clone());
         let awaited = self.awaited.lock().clone();
         let unmarked = awaited.union(&unreported.stores);
         witnessed.extend(unmarked.map(|store| StoreMark { store: *store, mark: None }));
         let is_long = unreported.since.is_some_and(|since| since.elapsed() > LONG_OUTAGE);
-        let waived = if is_long { BTreeSet::new() } else { &unreported.stores - &awaited };
-        let new = (LineageFile { own, witnessed }, waived);
+        let stores = if is_long { BTreeSet::new() } else { &unreported.stores - &awaited };
+        let waiver = Waiver { is_copy: self.is_copy && !awaited.is_empty(), stores };
+        let new = (LineageFile { own: Some(own), witnessed }, waiver);
         if *saved != new {
             waiver::write(&self.file, &new.0, &new.1)?;
             *saved = new;
@@ -349,6 +377,7 @@ impl Fence {
         let run = lineage.mark(0);
         let mut witnessed = self.witnessed.lock();
         let previous = witnessed.get(&store).and_then(|known| known.mark());
+        self.check_witness(store, &lineage, previous);
         match witnessed.get(&store) {
             Some(known) if known.run.is_same_run(&run) => return Ok(Some(Arc::clone(known))),
             _ if let Some(missing) = previous.filter(|mark| !lineage.contains(mark)) => {
@@ -364,6 +393,20 @@ impl Fence {
         let new = Witnessed::new(run, previous);
         witnessed.insert(store, Arc::clone(&new));
         Ok(Some(new))
+    }
+
+    /// Marks a copy as stale if a witness that it awaits can no longer check it. `known` is the
+    /// newest mark that the copy has of that witness.
+    fn check_witness(&self, store: u64, lineage: &Lineage, known: Option<Mark>) {
+        let is_awaited = self.is_copy && self.awaited.lock().contains(&store);
+        // A stale directory is no evidence against another.
+        let is_current = known.is_none_or(|mark| lineage.contains(&mark));
+        if is_awaited && is_current && lineage.may_have_forgotten(known) {
+            self.mark_stale(&format!(
+                "the directory is a copy that counts as stale: store {store} has crashed since, \
+                 and can no longer confirm that the copy has every acknowledged write"
+            ));
+        }
     }
 }
 

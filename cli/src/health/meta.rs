@@ -135,7 +135,7 @@ fn of_health(store: &Store) -> Option<Finding> {
     })
 }
 
-/// A store that last ran without the meta servers, so that only other stores can check it.
+/// A store on a copy, or that last ran without the meta servers: only other stores can check it.
 fn of_witnesses(store: &Store) -> Option<Finding> {
     let (id, health) = (store.id, store.report.health.as_ref()?);
     let awaited = health.witnessed.iter().filter(|it| it.mark.is_none());
@@ -144,8 +144,8 @@ fn of_witnesses(store: &Store) -> Option<Finding> {
     Some(Severity::Error.finding(
         format!("the directory of store {id} may be stale, and must be checked by {awaited}"),
         format!(
-            "start {awaited}; if that is impossible and the directory is not a copy, restart store \
-             {id} once with --trust-directory"
+            "start {awaited}; if that is impossible and the directory is not an old copy, restart \
+             store {id} once with --trust-directory"
         ),
     ))
 }

@@ -274,7 +274,7 @@ impl Scenario {
         rng.shuffle(&mut stores);
         let [restored, absent, witnesses @ ..] = stores.as_slice() else { return };
         let start = FAULTS.start + rng.u64(..10_000);
-        let copy = start + rng.u64(2500..6000);
+        let copy = start + rng.u64(..6000);
         let restore = copy + rng.u64(3000..14_000);
         let metas = METAS.take(if rng.u8(..4) == 0 { 0 } else { METAS.len() });
         let fault = Fault::new;

@@ -3,6 +3,9 @@
 use std::path::Path;
 
 use neokv_encoding::family::Family;
+use neokv_encoding::key::{self, RegionKind};
+use neokv_encoding::raft::{Peer, PeerRole};
+use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Durability, Options};
 
 use super::*;
@@ -141,6 +144,7 @@ fn after_a_short_outage_of_meta_only_a_copy_waits_for_its_witnesses() {
     let votes_with_store_1 = || {
         let fence = start(dir.path(), false).1.unwrap();
         fence.trust();
+        fence.vouched_by(2);
         assert!(fence.may_vote([2].into_iter()));
         fence.add_unreported([1]);
         fence.save().unwrap();
@@ -158,4 +162,66 @@ fn after_a_short_outage_of_meta_only_a_copy_waits_for_its_witnesses() {
     std::fs::rename(&copy, &path).unwrap();
     assert!(!votes_with_store_1());
     assert!(!votes_with_store_1(), "writing the file again does not make it an original");
+}
+
+/// A run of store 1, whose directory has at least one write.
+fn start_witness(dir: &Path) -> Arc<Fence> {
+    let (engine, fence) = start(dir, false);
+    identity::establish(&engine, 7, 1).unwrap();
+    fence.unwrap()
+}
+
+/// A stopped directory of store 3, which shares a Region with stores 1 and 2, and is then copied.
+fn copied_store(witness: &Fence) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, fence) = start(dir.path(), false);
+    let fence = fence.unwrap();
+    identity::establish(&engine, 7, 3).unwrap();
+    let mut descriptor = crate::records::unknown(1);
+    descriptor.slots = SlotRange::ALL;
+    descriptor.peers = [1, 2, 3].map(|id| Peer { id, store: id, role: PeerRole::Voter }).into();
+    let mut batch = engine.log_batch();
+    batch.put(Family::Region, key::region(1, RegionKind::Descriptor), descriptor.encode());
+    engine.write_log(batch, Durability::Synced).unwrap();
+    fence.admit(1, &witness.introduction()).unwrap().unwrap().advance(1);
+    fence.save().unwrap();
+    std::fs::copy(dir.path().join(FILE), dir.path().join("copy")).unwrap();
+    std::fs::rename(dir.path().join("copy"), dir.path().join(FILE)).unwrap();
+    dir
+}
+
+#[test]
+fn only_the_other_voters_or_the_operator_can_vouch_for_a_copy() {
+    let other = tempfile::tempdir().unwrap();
+    let witness = start_witness(other.path());
+    let votes = |dir: &Path, accept_stale, vouchers: &[u64]| {
+        let fence = start(dir, accept_stale).1.unwrap();
+        fence.trust();
+        vouchers.iter().for_each(|store| fence.vouched_by(*store));
+        fence.save().unwrap();
+        fence.may_vote([1, 2].into_iter())
+    };
+    let copy = copied_store(&witness);
+    assert!(!votes(copy.path(), false, &[2]));
+    assert!(!votes(copy.path(), false, &[]), "a restart does not make it an original");
+    assert!(votes(copy.path(), false, &[1, 2]) && votes(copy.path(), false, &[]));
+    let copy = copied_store(&witness);
+    assert!(votes(copy.path(), true, &[]) && votes(copy.path(), false, &[]));
+}
+
+#[test]
+fn a_witness_that_has_crashed_since_cannot_check_a_copy() {
+    for has_crashed in [false, true] {
+        let other = tempfile::tempdir().unwrap();
+        let witness = start_witness(other.path());
+        let copy = copied_store(&witness);
+        if !has_crashed {
+            witness.close();
+        }
+        witness.save().unwrap();
+        let witness = start_witness(other.path());
+        let fence = start(copy.path(), false).1.unwrap();
+        fence.admit(1, &witness.introduction()).unwrap();
+        assert_eq!(fence.stale().is_some(), has_crashed);
+    }
 }

@@ -1,8 +1,8 @@
-//! The witnesses that only a copy of the directory has to wait for.
+//! Whether a directory is a copy, and the witnesses that only a copy has to wait for.
 //!
-//! The lineage file names them together with its own inode and birth time, which no copy of the
-//! file has. Whatever is unknown waives nothing: on a file system without birth times, or under a
-//! release that does not read these fields, a store waits for every witness.
+//! The lineage file holds its own inode and birth time, which no copy of the file has. Whatever is
+//! unknown waives nothing: on a file system without birth times, or under a release that does not
+//! read these fields, a store waits for every witness that the file names.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
@@ -15,44 +15,58 @@ use prost::Message;
 
 use crate::state_file::StateFile;
 
+/// What a lineage file says about itself.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Waiver {
+    /// Whether it is a copy, or descends from one that has not been checked yet.
+    pub(super) is_copy: bool,
+    /// The witnesses that need not be awaited. A copy has none.
+    pub(super) stores: BTreeSet<u64>,
+}
+
 /// Fields that follow those of the [`LineageFile`].
 #[derive(Message)]
-struct Waiver {
+struct Stored {
     #[prost(uint64, repeated, tag = "2000")]
     stores: Vec<u64>,
+    /// 0 if an earlier release has written none.
     #[prost(fixed64, tag = "2001")]
     inode: u64,
+    /// An inode alone is soon used again, and a device number may change with a reboot.
     #[prost(fixed64, tag = "2002")]
     birth_ns: u64,
+    #[prost(bool, tag = "2003")]
+    is_copy: bool,
 }
 
-/// The inode and birth time of a file. An inode alone is soon used again, and a device number may
-/// change with a reboot.
-fn identity(file: &Metadata) -> Option<(u64, u64)> {
-    let birth = file.created().ok()?.duration_since(UNIX_EPOCH).ok()?;
-    Some((file.ino(), u64::try_from(birth.as_nanos()).ok().filter(|ns| *ns > 0)?))
+/// The birth time of a file; 0 if its file system records none.
+fn birth_ns(file: &Metadata) -> u64 {
+    let birth = file.created().ok().and_then(|birth| birth.duration_since(UNIX_EPOCH).ok());
+    birth.and_then(|birth| u64::try_from(birth.as_nanos()).ok()).unwrap_or(0)
 }
 
-/// The stores that a lineage file waives. There are none if the file is a copy.
-pub(super) fn read(file: &StateFile) -> BTreeSet<u64> {
-    let found = file.path().metadata().ok().as_ref().and_then(identity);
-    let waiver = file.read::<Waiver>().ok().flatten();
-    let waiver = waiver.filter(|it| found == Some((it.inode, it.birth_ns)));
-    waiver.into_iter().flat_map(|it| it.stores).collect()
+/// Compares a lineage file with what it says about itself.
+pub(super) fn read(file: &StateFile) -> Waiver {
+    let stored = file.read::<Stored>().ok().flatten().filter(|stored| stored.inode != 0);
+    let Some((stored, found)) = stored.zip(file.path().metadata().ok()) else {
+        return Waiver::default();
+    };
+    let has_births = stored.birth_ns != 0 && birth_ns(&found) != 0;
+    let is_younger = has_births && stored.birth_ns != birth_ns(&found);
+    let is_copy = stored.is_copy || stored.inode != found.ino() || is_younger;
+    let stores = stored.stores.into_iter().filter(|_| has_births && !is_copy).collect();
+    Waiver { is_copy, stores }
 }
 
-/// Writes a lineage file that waives these stores.
-pub(super) fn write(
-    file: &StateFile,
-    lineage: &LineageFile,
-    stores: &BTreeSet<u64>,
-) -> io::Result<()> {
+/// Writes a lineage file with this waiver.
+pub(super) fn write(file: &StateFile, lineage: &LineageFile, waiver: &Waiver) -> io::Result<()> {
     file.write_with(|metadata| {
-        let mut bytes = lineage.encode_to_vec();
-        if let Some((inode, birth_ns)) = identity(metadata).filter(|_| !stores.is_empty()) {
-            let stores = stores.iter().copied().collect();
-            bytes.extend(Waiver { stores, inode, birth_ns }.encode_to_vec());
-        }
-        bytes
+        let stored = Stored {
+            stores: waiver.stores.iter().copied().collect(),
+            inode: metadata.ino(),
+            birth_ns: birth_ns(metadata),
+            is_copy: waiver.is_copy,
+        };
+        [lineage.encode_to_vec(), stored.encode_to_vec()].concat()
     })
 }

@@ -272,7 +272,10 @@ impl<M: StateMachine> Store<M> {
         let threads = crate::blocking::spawn_blocking(move || {
             pool.stop();
             writer.stop();
-            fence.as_deref().into_iter().for_each(disk_work::save_marks);
+            if let Some(fence) = &fence {
+                fence.close();
+                disk_work::save_marks(fence);
+            }
             loader.pool.stop();
             // Waited for: its tasks hold the engine, and a process must not exit while another
             // thread closes it.

@@ -42,8 +42,8 @@ const CORRUPT_REPLICAS: &str = "move the directory aside and start with an empty
     --trust-directory to recover the writes before the corrupt log record";
 
 const STALE: &str = "start with this store's most recent directory, or with an empty one to join \
-    as a new store; as a last resort, if no newer replica is left, use --trust-directory, which \
-    may lose writes";
+    as a new store; only if this is its most recent one and was moved, or if no newer replica is \
+    left, use --trust-directory, which loses the writes that the directory lacks";
 
 const CLOCK_JUMP: &str = "correct the system clock; if it is already correct, start once with \
     --trust-clock, which also rewinds Region clocks that ran ahead";

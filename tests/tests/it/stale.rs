@@ -1,5 +1,7 @@
 //! An old copy or a clone of a store's directory never votes.
 
+use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use neokv_encoding::lineage;
@@ -166,4 +168,52 @@ fn a_copy_from_a_short_outage_of_the_meta_servers_waits_for_its_witness() {
     cluster.restart(0).unwrap();
     Exit::refused(&mut restored, &["is stale"]).unwrap();
     assert_eq!(cluster.call("GET k"), "\"new\"");
+}
+
+#[test]
+fn a_copy_from_before_an_outage_of_the_meta_servers_never_undoes_a_write() {
+    let mut cluster = Scenario::start(1, &[]);
+    assert_eq!(cluster.call("SET k old"), "OK");
+    cluster.wait_until_whole().unwrap();
+    cluster.stop(Node::Store(1)).unwrap();
+    assert_eq!(cluster.call("SET k old"), "OK");
+    // Killed first, so that they cannot hear of anything that the copy lacks.
+    cluster.kill_together(&[0, 1, 2].map(Node::Meta)).unwrap();
+    let copy = cluster.copy_directory(2).unwrap();
+    assert_eq!(cluster.call("SET k new"), "OK");
+    cluster.kill_together(&[0, 2].map(Node::Store)).unwrap();
+    cluster.restart_each(&SURVIVORS[..3]).unwrap();
+    let mut restored = cluster.spawn_instead_of(2, copy.path()).unwrap();
+    assert_no_majority(&cluster, ELECTIONS);
+    cluster.wait_for_finding("must be checked by").unwrap();
+
+    // The only witness was killed, as a rule before it had saved what it saw.
+    cluster.restart(0).unwrap();
+    Exit::refused(&mut restored, &["is stale", "counts as stale"]).unwrap();
+    assert_eq!(cluster.call("GET k"), "\"new\"");
+}
+
+/// Replaces every file of a directory by a copy, as a move to another disk does.
+fn move_to_another_disk(dir: &Path) {
+    let copy = dir.with_extension("moved");
+    assert!(Command::new("cp").arg("-aT").arg(dir).arg(&copy).status().unwrap().success());
+    std::fs::remove_dir_all(dir).unwrap();
+    std::fs::rename(copy, dir).unwrap();
+}
+
+#[test]
+fn moved_directories_serve_once_they_have_checked_each_other() {
+    let mut cluster = Scenario::start(1, &[]);
+    assert_eq!(cluster.call("SET k first"), "OK");
+    let nodes = cluster.nodes();
+    nodes.iter().rev().for_each(|node| cluster.stop(*node).unwrap());
+    cluster.processes().for_each(|server| move_to_another_disk(server.data()));
+    cluster.restart_each(&nodes).unwrap();
+    assert_eq!(cluster.call("SET k second GET"), "\"first\"");
+    cluster.wait_until_well().unwrap();
+
+    // From then on they are no copies, and two of three suffice.
+    nodes.iter().rev().for_each(|node| cluster.stop(*node).unwrap());
+    cluster.restart_each(&SURVIVORS).unwrap();
+    assert_eq!(cluster.call("GET k"), "\"second\"");
 }

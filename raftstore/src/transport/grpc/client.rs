@@ -332,9 +332,10 @@ impl Connection {
         else {
             return Err(self.queue.unreachable("the remote store did not complete the handshake"));
         };
-        settings.fence.iter().for_each(|fence| fence.vouched_by(self.store));
         // A stale store learns of it when it connects in the other direction.
         let admitted = settings.admit(self.store, &welcome.lineage);
+        // Second, because the other store's lineage may show that its word is worth nothing.
+        settings.fence.iter().for_each(|fence| fence.vouched_by(self.store));
         let witnessed = admitted.map_err(|why| self.queue.unreachable(why.to_string()))?;
         Ok((Incoming { answers, witnessed }, welcome))
     }
