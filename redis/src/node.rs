@@ -25,6 +25,7 @@ pub mod directory;
 mod error;
 mod greeting;
 mod health;
+mod home;
 mod last_run;
 #[doc(hidden)]
 pub mod metrics;
@@ -138,7 +139,12 @@ impl Node {
         }
         let order = Order::read(engine.dir()).map_err(|error| unreadable(&engine, None, &error))?;
         let catalog = stands_alone.then(|| catalog::read(engine.dir())).transpose();
-        let catalog = catalog.map_err(|error| unreadable(&engine, Some(catalog::FILE), &error))?;
+        let mut catalog =
+            catalog.map_err(|error| unreadable(&engine, Some(catalog::FILE), &error))?;
+        if let Some(catalog) = &mut catalog {
+            home::check(engine.dir(), catalog)
+                .map_err(|error| unreadable(&engine, None, &error))?;
+        }
         // The Raft store starts the groups of the Regions that are there.
         let machine = RedisMachine::new(bounds(config, &resources));
         let machine = Arc::new(machine.packing(settings.pack_limit()));
@@ -357,6 +363,7 @@ fn unreadable(engine: &Engine, file: Option<&str>, error: &std::io::Error) -> No
     let (file, detail) = (file.map(|name| engine.dir().join(name)), error.to_string());
     let source = match error.kind() {
         std::io::ErrorKind::InvalidData => EngineError::Corruption { file, detail },
+        std::io::ErrorKind::StorageFull => EngineError::NoSpace { detail },
         _ => EngineError::Io { detail },
     };
     NodeError::Directory { dir: engine.dir().to_path_buf(), source }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use neokv_encoding::backup::proto::{JournalClock, JournalCut};
+use neokv_encoding::catalog::LEVEL;
 use neokv_encoding::journal::Position;
 
 use crate::catalog::{self, Age, Backup, BackupId};
@@ -75,6 +76,17 @@ impl Base {
     }
 }
 
+/// The newest backup of a history.
+pub(crate) struct Newest {
+    pub(crate) id: BackupId,
+    pub(crate) age: Age,
+    /// The id of its server or cluster.
+    pub(crate) source: u64,
+    pub(crate) origin: String,
+    /// What its source has noted as its last backup, unless its format level is too low for that.
+    pub(crate) noted_ms: Option<u64>,
+}
+
 /// Times that can be restored, both ends included.
 pub struct Interval {
     /// The oldest backup in it.
@@ -96,7 +108,7 @@ pub struct Archive {
     sizes: Vec<u64>,
     pub(crate) tips: Vec<Tip>,
     /// The newest backup of each history, which need not be a base.
-    pub(crate) newest: BTreeMap<u32, (Age, BackupId)>,
+    pub(crate) newest: BTreeMap<u32, Newest>,
 }
 
 impl Archive {
@@ -125,8 +137,16 @@ impl Archive {
     /// Adds the next backup.
     pub fn add(&mut self, backup: &Backup) {
         let (history, age) = (backup.id.history, backup.age());
-        if self.newest.get(&history).is_none_or(|(newest, _)| *newest <= age) {
-            self.newest.insert(history, (age, backup.id.clone()));
+        if self.newest.get(&history).is_none_or(|newest| newest.age <= age) {
+            let Backup { id, manifest } = backup;
+            let newest = Newest {
+                id: id.clone(),
+                age,
+                source: manifest.source,
+                origin: manifest.origin.clone(),
+                noted_ms: (manifest.level >= LEVEL).then_some(manifest.time_ms),
+            };
+            self.newest.insert(history, newest);
         }
         if let Some(base) = Base::of(backup) {
             let newer = self.bases.iter().position(|it| it.id.history == history && it.age > age);

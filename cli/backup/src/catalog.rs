@@ -12,6 +12,7 @@ use neokv_encoding::explain;
 
 use crate::error::{BackupError, ErrorKind};
 use crate::location::{DATA, Location, MANIFESTS};
+use crate::origin;
 
 /// The largest manifest that is read. It lists about five million files.
 const MAX_MANIFEST_BYTES: u64 = 256 << 20;
@@ -271,13 +272,13 @@ fn with_origin(location: &Location, id: &BackupId) -> String {
     }
 }
 
-/// Says so if another backup of the same history came from elsewhere. Without a journal, nothing
-/// else tells a clone from its original.
+/// Says so if another backup of the same history came from elsewhere. That is a new container as a
+/// rule, but a snapshot of its volume looks the same until the original is backed up again.
 pub fn origin_warning(location: &Location, backup: &Backup) -> Option<String> {
     let own = Some(&backup.manifest.origin).filter(|origin| !origin.is_empty())?;
     let ids = ids(location).ok()?.into_iter().rev().filter(|id| id.history == backup.id.history);
     let mut others = ids.flat_map(|id| Backup::read(location, id));
-    let other = others.find(|it| !it.manifest.origin.is_empty() && it.manifest.origin != *own)?;
+    let other = others.find(|it| !origin::may_be_same(own, &it.manifest.origin))?;
     let [this, that] = [backup, &other].map(|it| it.manifest.origin.escape_debug());
     Some(format!(
         "backup {} is from {this}, but {} from {that}; check that one is not of a clone",

@@ -27,6 +27,7 @@ use crate::feed::Feed;
 use crate::history::{self, Fork};
 use crate::location::{Location, MANIFESTS};
 use crate::lock::Lock;
+use crate::origin;
 use crate::progress::{self, Progress};
 use crate::segment::Journal;
 use crate::snapshot::Snapshot;
@@ -144,7 +145,7 @@ fn choose_history(
     // The stores' copies of the catalog may lag without any fork.
     let version = if snapshot.cut.cached.is_some() { u64::MAX } else { catalog.version };
     let age = Age::new(manifest, version, u64::MAX);
-    let mut has_forked = archive.newest.get(&history).is_some_and(|(newest, _)| *newest > age);
+    let mut has_forked = archive.newest.get(&history).is_some_and(|newest| newest.age > age);
     let mut compared = None;
     if let Some(clocks) = &snapshot.clocks {
         let (journal, end) = (Journal { history, generation: clocks.generation }, clocks.end());
@@ -158,8 +159,11 @@ fn choose_history(
             compared = Some(journal.generation);
         }
     }
-    if !has_forked && !history::is_stranger(target, archive, history, compared) {
-        return Ok((history, None));
+    let own = &manifest.origin;
+    has_forked |=
+        snapshot.cut.cached.is_none() && history::has_missed_backup(own, archive, history, catalog);
+    if !has_forked && !history::is_stranger(own, archive, history, compared) {
+        return Ok((history, history::news(archive, manifest.source, history)));
     }
     let Fork { history, mut message, recorded } = history::begin(target, manifest.source, history);
     if let Err(error) = recorded {
@@ -336,7 +340,7 @@ fn outline(target: &dyn Target, snapshot: &Snapshot, parts: &[Part<'_>]) -> Mani
     manifest.journal = clocks.as_ref().map(JournalCut::from);
     manifest.last_records = clocks.iter().flat_map(|it| it.checkpoint().ids()).collect();
     manifest.feed_id = feed_id.iter().map(ToString::to_string).collect();
-    manifest.origin = history::origin(target);
+    manifest.origin = origin::of(target, cut.cluster.as_ref());
     manifest
 }
 
@@ -348,7 +352,7 @@ fn last_regions(
 ) -> Vec<BackupRegion> {
     // One that cannot be read only means that everything is copied.
     let last =
-        archive.newest.get(&history).and_then(|(_, id)| Backup::read(location, id.clone()).ok());
+        archive.newest.get(&history).and_then(|it| Backup::read(location, it.id.clone()).ok());
     let last = last.map(|backup| backup.manifest).filter(|last| last.source == source);
     last.map(|last| last.regions).unwrap_or_default()
 }

@@ -76,6 +76,8 @@ struct Identity {
     source: u64,
     level: u32,
     journal: Journal,
+    /// Where it is.
+    origin: String,
     /// The oldest and the newest cursor.
     oldest: Position,
     now: Id,
@@ -88,9 +90,11 @@ fn identify(
 ) -> Result<Identity, String> {
     let now = flatten(feed.end())?;
     let oldest = flatten(feed.oldest())?;
+    let is_cluster = target.asks_cluster().map_err(line)?;
+    let known = is_cluster.then(|| target.describe()).transpose().map_err(line)?;
     let read = || -> Result<_, BackupError> {
-        if target.asks_cluster()? {
-            return Ok(target.describe()?.cluster.map(|it| (it.id, it.level)));
+        if let Some(known) = &known {
+            return Ok(known.cluster.as_ref().map(|it| (it.id, it.level)));
         }
         let source = target.session()?.map(|it| Source::online(&it, 0)).transpose()?;
         Ok(source.and_then(|it| it.identity).map(|it| (it.cluster_id, it.format_version)))
@@ -99,7 +103,8 @@ fn identify(
     let (source, level) = found.ok_or("the server or its journal is restarting")?;
     let catalog = origin.catalog(source, None).map_err(line)?.unwrap_or_default();
     let journal = Journal { history: history::of(source, &catalog), generation: now.generation };
-    Ok(Identity { source, level, journal, oldest: oldest.position, now })
+    let origin = crate::origin::of(target, known.as_ref());
+    Ok(Identity { source, level, journal, origin, oldest: oldest.position, now })
 }
 
 struct Follower<'a> {
@@ -147,7 +152,9 @@ impl Follower<'_> {
         let run = Run::new(source, self.location, options, (found.source, found.journal));
         let Journal { history, generation } = found.journal;
         match history::has_forked(&mut self.feed, (self.location, &listed), found.journal)? {
-            Ok(false) if !history::is_stranger(source.0, &listed, history, Some(generation)) => {
+            Ok(false)
+                if !history::is_stranger(&found.origin, &listed, history, Some(generation)) =>
+            {
                 let mut open = self.resume(&run, &found, listed)?;
                 return self.run(&run, &mut open, last_backup);
             }

@@ -15,6 +15,7 @@
 //! | --- | --- |
 //! | `error` | why work has failed |
 //! | `progress`, `target` | what the caller provides |
+//! | `origin` | where a backup is taken |
 //! | `cut` | the whole keyspace at one instant |
 //! | `checkpoint`, `feed` | the changes since a cut |
 //! | `snapshot` | a cut that one ID of the feed continues |
@@ -60,6 +61,7 @@ mod history;
 #[doc(hidden)]
 pub mod location;
 mod lock;
+mod origin;
 #[doc(hidden)]
 pub mod preflight;
 #[doc(hidden)]

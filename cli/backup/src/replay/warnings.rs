@@ -130,7 +130,7 @@ fn of_future(archive: &Archive, base: &Base) -> Option<String> {
 
 /// Reports that the changes after an older backup end before their history does.
 pub(super) fn of_later_backup(archive: &Archive, base: &Base, end: Position) -> Option<String> {
-    let (_, newest) = archive.newest.get(&base.id.history)?;
+    let newest = &archive.newest.get(&base.id.history)?.id;
     let is_reached = |it: &Base| it.id == *newest && it.journal == base.journal && it.end <= end;
     (!archive.bases.iter().any(is_reached))
         .then(|| format!("this is not the latest state of its source: backup {newest} is newer"))

@@ -3,13 +3,16 @@
 use std::path::Path;
 use std::process::Command;
 
+use neokv_tests::cluster::Node;
 use neokv_tests::pause::{pause, resume};
 use neokv_tests::process::Server;
 use rustix::process::Pid;
 use tempfile::TempDir;
 
 use super::archive::{JOURNAL_ON, OFTEN, Place, Running, entries_after, reply, source};
-use super::{fails, fill, neoctl, run, say};
+use super::cluster::{PATIENT, on};
+use super::{fails, fill, neoctl, path, run, say};
+use crate::scenario::Scenario;
 use crate::support::{ask, until};
 
 const JOBS: &str = "LRANGE jobs 0 -1";
@@ -19,8 +22,15 @@ fn copy_into(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status().unwrap().success());
 }
 
-/// Kills a server, copies its directory, and starts it again.
+/// As [`plain_copy_of`], but a server cannot tell it from its original, like a snapshot of a disk.
 pub fn copy_of(server: &mut Server) -> TempDir {
+    let copy = plain_copy_of(server);
+    let _has_none = std::fs::remove_file(copy.path().join("home"));
+    copy
+}
+
+/// Kills a server, copies its directory, and starts it again.
+fn plain_copy_of(server: &mut Server) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     server.kill().unwrap();
     copy_into(server.data(), copy.path());
@@ -191,6 +201,116 @@ fn a_copy_that_lacks_only_users_begins_a_new_history() {
     run(&create);
     put_back(&mut server, &copy);
     fails(&create, 0, "begins history");
+}
+
+fn back_up(server: &Server, place: &Place) {
+    run(&format!("{} backup create {}", dir_of(server), place.location));
+}
+
+/// The value of `k` in the newest backup of each history, after all others were pruned.
+fn values_after_pruning(place: &Place) -> Vec<String> {
+    run(&format!("backup prune {} --keep 1 -w --yes", place.location));
+    let restore = |id: &String| {
+        let dir = path(place.folder.path(), id);
+        run(&format!("--dir {dir} restore {} -w --backup {id}", place.location));
+        reply(&Server::neokv_in(dir.as_ref(), &[]).unwrap(), "GET k").replace('"', "")
+    };
+    place.histories().iter().map(restore).collect()
+}
+
+#[test]
+fn the_backups_of_a_copy_never_displace_those_of_its_original() {
+    for is_backed_up_first in [true, false] {
+        let place = Place::new();
+        let mut server = Server::neokv(&[]).unwrap();
+        reply(&server, "SET k original");
+        if is_backed_up_first {
+            back_up(&server, &place);
+        }
+        let copy = plain_copy_of(&mut server);
+        if !is_backed_up_first {
+            back_up(&server, &place);
+        }
+        let clone = Server::neokv_in(copy.path(), &[]).unwrap();
+        reply(&clone, "SET k clone");
+        back_up(&clone, &place);
+        assert_eq!(values_after_pruning(&place), ["original", "clone"]);
+        let dir = path(place.folder.path(), "untouched");
+        fails(&format!("--dir {dir} restore {} -w", place.location), 2, "diverged copies");
+
+        // A restart is no copy.
+        server.restart().unwrap();
+        back_up(&server, &place);
+        assert_eq!(place.histories().len(), 2);
+    }
+}
+
+#[test]
+fn a_snapshot_that_has_missed_a_backup_is_kept_apart_without_a_journal() {
+    let place = Place::new();
+    let mut server = Server::neokv(&[]).unwrap();
+    let copy = copy_of(&mut server);
+    reply(&server, "SET k original");
+    back_up(&server, &place);
+    let clone = Server::neokv_in(copy.path(), &[]).unwrap();
+    // Its catalog and its data are then newer than those of the backup.
+    for line in ["ACL SETUSER ada", "ACL SETUSER bob", "SET k clone"] {
+        reply(&clone, line);
+    }
+    back_up(&clone, &place);
+    assert_eq!(values_after_pruning(&place), ["original", "clone"]);
+}
+
+#[test]
+fn the_archivers_of_a_server_and_its_copy_may_start_together() {
+    let place = Place::new();
+    let mut server = Server::neokv(&[]).unwrap();
+    reply(&server, JOURNAL_ON);
+    reply(&server, "RPUSH jobs a");
+    let copy = plain_copy_of(&mut server);
+    let clone = Server::neokv_in(copy.path(), &[]).unwrap();
+    reply(&server, "RPUSH jobs p");
+    reply(&clone, "RPUSH jobs x");
+    let follow = |it| neoctl(&format!("{} backup follow {}", dir_of(it), place.location));
+    let followers = [&server, &clone].map(|it| Running::start(follow(it)));
+    until("each has a history", || place.histories().len() == 2);
+    reply(&server, "RPUSH jobs q");
+    reply(&clone, "RPUSH jobs y");
+    followers.into_iter().for_each(Running::stop);
+    assert_eq!(place.list()["rows"].as_array().unwrap().len(), 2, "each needs one base");
+    run(&format!("backup verify {}", place.location));
+    assert_eq!(latest_jobs(&place), ["apq", "axy"]);
+}
+
+#[test]
+fn a_moved_directory_serves_and_says_that_it_begins_a_history() {
+    let place = Place::new();
+    let mut server = Server::neokv_in(&place.folder.path().join("old"), &[]).unwrap();
+    reply(&server, "SET k old");
+    back_up(&server, &place);
+    server.terminate().unwrap();
+    let dir = place.folder.path().join("new");
+    std::fs::rename(server.data(), &dir).unwrap();
+    let moved = Server::neokv_in(&dir, &[]).unwrap();
+    reply(&moved, "APPEND k er");
+    fails(&format!("{} backup create {}", dir_of(&moved), place.location), 0, "begins history");
+    assert_eq!(values_after_pruning(&place), ["old", "older"]);
+}
+
+/// To a location, that is what a clone of all the cluster's directories looks like.
+#[test]
+fn a_cluster_whose_stores_are_all_elsewhere_begins_a_new_history() {
+    let place = Place::new();
+    let mut cluster = Scenario::start(1, &[]);
+    for (moved, host, histories) in [(0, "", 1), (1, "127.0.0.1", 1), (3, "localhost", 2)] {
+        for store in 0..moved {
+            cluster.stop(Node::Store(store)).unwrap();
+            cluster.move_store(store, host).unwrap();
+            cluster.wait_until_whole().unwrap();
+        }
+        run(&on(&cluster, &format!("backup create {} {PATIENT}", place.location)));
+        assert_eq!(place.histories().len(), histories);
+    }
 }
 
 #[test]
