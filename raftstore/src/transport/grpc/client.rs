@@ -225,6 +225,7 @@ impl Connection {
         let mut last = None;
         let mut was_there = false;
         loop {
+            self.queue.forget_failure_if_idle();
             self.queue.wanted().await;
             let connection = self.queue.attempt();
             let mut held = Duration::ZERO;

@@ -61,7 +61,7 @@ struct State {
 
 /// What is known about the other store.
 enum Reach {
-    /// Nothing. Calls wait for the first attempt.
+    /// Nothing recent. Calls wait for the next attempt.
     Unknown,
     /// It is connected, and takes messages of so many bytes.
     Up { limit: usize, takes_pieces: bool, since: SystemTime },
@@ -206,6 +206,16 @@ impl Queue {
     /// is told why, and so are those to come, until another attempt succeeds.
     pub(super) fn down(&self, why: TransportError) {
         self.end(Reach::Down(why.clone()), &why);
+    }
+
+    /// Forgets the last failure if no attempt follows it. The next call may come much later, and
+    /// must wait for an attempt of its own instead of getting that old error.
+    pub(super) fn forget_failure_if_idle(&self) {
+        let mut state = self.0.state.lock();
+        let is_idle = !state.is_wanted && self.0.lost.receiver_count() == 0;
+        if is_idle && matches!(state.reach, Reach::Down(_)) {
+            state.reach = Reach::Unknown;
+        }
     }
 
     /// This store stops: no call is taken any more.
