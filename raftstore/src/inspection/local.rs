@@ -11,7 +11,6 @@ use tokio::net::{UnixListener, UnixStream};
 use tonic::transport::Server;
 
 use super::Inspection;
-use super::proto::inspection_server::InspectionServer;
 
 /// Without it, a process that may not open more files would try again and again.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -35,8 +34,7 @@ impl Inspection {
         });
         let closed = store.sessions().closed();
         tokio::spawn(async move {
-            let served =
-                Server::builder().serve_with_incoming(InspectionServer::new(self), incoming);
+            let served = Server::builder().serve_with_incoming(self.into_server(), incoming);
             tokio::select! {
                 _ = served => {}
                 () = closed => {}

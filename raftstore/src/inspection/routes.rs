@@ -14,6 +14,15 @@ use super::proto::inspection_server::{InspectionServer, SERVICE_NAME};
 /// A restored row travels whole, and its key and value may each be as large as a client's argument.
 const LARGEST_QUESTION: usize = (1 << 30) + (1 << 20);
 
+impl Inspection {
+    /// The service as tonic serves it. Only a server with keys takes large questions.
+    pub(super) fn into_server(self) -> InspectionServer<Inspection> {
+        let has_keys = self.traffic.is_some();
+        let server = InspectionServer::new(self);
+        if has_keys { server.max_decoding_message_size(LARGEST_QUESTION) } else { server }
+    }
+}
+
 /// A service, and the inspection if there is one. The path of a call decides between them.
 #[derive(Clone)]
 pub struct WithInspection<S>(pub S, pub Option<Inspection>);
@@ -33,11 +42,7 @@ where
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         match &self.1 {
             Some(inspection) if request.uri().path().split('/').nth(1) == Some(SERVICE_NAME) => {
-                let mut server = InspectionServer::new(inspection.clone());
-                if inspection.traffic.is_some() {
-                    server = server.max_decoding_message_size(LARGEST_QUESTION);
-                }
-                Either::Right(server.call(request))
+                Either::Right(inspection.clone().into_server().call(request))
             }
             _ => Either::Left(self.0.call(request)),
         }
