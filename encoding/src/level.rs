@@ -20,6 +20,7 @@
 //! | | the backlog of followers, partitioned files of write-behind, and commands across Regions |
 //! | 8 | packed collections, Region locks, and search indexes |
 //! | 9 | rank indexes of sets and hashes, and uniform random draws |
+//! | | changes of the catalog and of namespaces wait for the leases of the stores |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -145,6 +146,10 @@ pub const SEARCH: u32 = 8;
 
 /// From this level on, sets and hashes may have rank indexes, and SPOP draws by rank.
 pub const UNIFORM_DRAWS: u32 = 9;
+
+/// From this level on, every store reports which catalog and namespaces it has, and renews both
+/// from other stores. So a change can wait until it binds all of them.
+pub const BINDING_CHANGES: u32 = 9;
 
 /// What `--version` prints after a program's name.
 #[doc(hidden)]

@@ -13,6 +13,7 @@
 //! A call is repeated only where that does no harm: after a refusal that says that nothing
 //! happened, and for calls that may come twice. [`MetaError::Unknown`] is for those that may not.
 
+mod propagation;
 mod servers;
 
 use std::collections::BTreeSet;
@@ -20,7 +21,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use neokv_encoding::catalog::{self, Catalog};
+use neokv_encoding::catalog::Catalog;
 use neokv_encoding::region::Descriptor;
 use neokv_net::SlowLookup;
 #[doc(hidden)]
@@ -34,6 +35,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
+pub use self::propagation::Unconfirmed;
 pub(crate) use self::servers::is_loopback;
 use self::servers::{Server, Servers};
 use crate::api;
@@ -110,7 +112,10 @@ impl Client {
     }
 
     fn api(&self, server: &Server) -> Api {
-        MetaClient::with_interceptor(server.channel.clone(), Credentials::new(self.secret.as_ref()))
+        let credentials = Credentials::new(self.secret.as_ref());
+        // Replies grow with the namespaces, stores and Regions, so any limit would end a cluster.
+        MetaClient::with_interceptor(server.channel.clone(), credentials)
+            .max_decoding_message_size(usize::MAX)
     }
 
     /// A store announces itself.
@@ -230,9 +235,8 @@ impl Client {
         request: api::CatalogRequest,
         repeat: Repeat,
     ) -> Result<Option<Catalog>, MetaError> {
-        let call = |server: Api| {
-            let (mut server, request) =
-                (server.max_decoding_message_size(2 * catalog::MAX_BYTES), request.clone());
+        let call = |mut server: Api| {
+            let request = request.clone();
             async move { server.catalog(request).await }
         };
         let all = self.ask(repeat, call).await?.catalog.map(|all| Catalog::from_bytes(&all));

@@ -84,6 +84,7 @@
 //! | [`decide`] | which changes are allowed |
 //! | `marks` | which process may run as a store |
 //! | `silence` | how long stores were silent under earlier leaders |
+//! | [`leases`] | when a change of the catalog or of a namespace binds every store |
 //! | `lag` | replicas that do not catch up |
 //! | `meters` | data and load of Regions, and how busy stores are |
 //! | [`reports`] | what stores have said lately |
@@ -117,6 +118,7 @@ pub mod config;
 pub mod decide;
 pub mod ids;
 mod lag;
+pub mod leases;
 pub mod machine;
 mod marks;
 #[doc(hidden)]

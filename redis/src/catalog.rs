@@ -6,12 +6,14 @@
 //!            2 edit it
 //!            3 compare-and-set; if another store was faster, again from 1
 //!            4 put it into effect here, and send it to the other stores
+//!            5 wait until those that did not answer have lost their leases
 //! ```
 //!
 //! A change takes effect only once it is durable. Apply never reads the catalog.
 //!
-//! A store's copy is *fresh* for a lease after it was last confirmed to hold every acknowledged
-//! change. Users are refused while it is not. `cluster::catalog` renews the lease.
+//! A store's copy is *fresh* while it has a lease, which covers its namespaces too. It then holds
+//! every acknowledged change. Otherwise the store serves no keys, and refuses users.
+//! `cluster::catalog` renews the lease.
 //!
 //! Besides settings and users it holds the libraries of [`functions`], search [`indexes`], and the
 //! namespaces that a cut-over has put behind a [`fence`]. Its keeper also hands out
@@ -32,15 +34,13 @@ use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 pub(crate) use neokv_encoding::catalog::FILE;
 use neokv_encoding::catalog::{Catalog, LEVEL};
+pub(crate) use neokv_meta::leases::LEASE;
+use neokv_meta::leases::LEASE_WITH_DRIFT;
 use neokv_raftstore::state_file::StateFile;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::error::CommandError;
-
-/// How long a confirmed copy stays fresh: the longest that a store can miss a change and still
-/// serve users.
-pub(crate) const LEASE: Duration = Duration::from_secs(10);
 
 /// How long a change waits for other changes, on this node and on others.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,15 +48,15 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A process that notices the end of its lease this late was paused.
 const LATE: Duration = Duration::from_millis(250);
 
-/// How long after such a pause new connections wait for a renewal, and how often they check.
+/// How long after such a pause, or a start, clients wait for a renewal, and how often they check.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The reply to a user while the copy is not fresh.
+/// The reply to a command that must not run while the copy is not fresh.
 pub(crate) fn stale() -> CommandError {
     CommandError::custom(
-        "TRYAGAIN this store cannot verify ACL users: it reaches neither the meta servers nor a \
-         majority of the stores",
+        "TRYAGAIN this store cannot verify access rights: it reaches neither the meta servers nor \
+         a majority of the stores",
     )
 }
 
@@ -74,11 +74,8 @@ pub(crate) enum ChangeError {
     #[error("outcome unknown, the change may or may not have been applied: {0}")]
     Unknown(String),
     /// It is durable, but stores that are cut off from the meta servers may miss it.
-    #[error(
-        "the change is stored, but only {confirmed} of {stores} stores have confirmed it; repeat \
-         the command when more are reachable"
-    )]
-    Unconfirmed { confirmed: usize, stores: usize },
+    #[error("the change is stored, but {0}; repeat the command when more servers are reachable")]
+    Unconfirmed(String),
 }
 
 impl From<ChangeError> for CommandError {
@@ -88,6 +85,15 @@ impl From<ChangeError> for CommandError {
             other => CommandError::custom(format!("ERR {other}")),
         }
     }
+}
+
+/// How long a change waits, once it is durable.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Until {
+    /// The stores that are up have answered. The others learn of it when they renew their leases.
+    Sent,
+    /// No store serves without it. That takes a lease if one has just stopped answering.
+    Binding,
 }
 
 /// What a [`Keeper`] returns.
@@ -114,10 +120,23 @@ pub(crate) trait Keeper: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// Sends this node's copy to the other stores, and waits until they have it.
-    fn distribute(&self) -> Kept<'_, ()> {
+    /// Sends this node's copy to the other stores, and waits for their answers.
+    fn distribute(&self) -> Kept<'_, Distributed> {
+        Box::pin(async { Ok(Distributed::default()) })
+    }
+
+    /// Waits until no store serves without what was distributed.
+    fn wait_until_binding(&self, _: Distributed) -> Kept<'_, ()> {
         Box::pin(async { Ok(()) })
     }
+}
+
+/// A catalog that was sent to the stores.
+#[derive(Default)]
+pub(crate) struct Distributed {
+    pub(crate) version: u64,
+    /// The stores that have synced it.
+    pub(crate) confirmed: Vec<u64>,
 }
 
 /// The catalog as this node knows it.
@@ -139,8 +158,10 @@ struct State {
     is_known: bool,
     /// What `apply` has last seen.
     was_fresh: bool,
-    /// When the process last found that it had been paused beyond its lease.
+    /// When the process started, or last found that it had been paused beyond its lease.
     resumed: Option<Instant>,
+    /// When it last helped another store to renew a lease. An earlier run may have, until its end.
+    vouched: Option<Instant>,
 }
 
 struct Source {
@@ -161,7 +182,12 @@ impl CatalogCopy {
     ) {
         let mut state = self.state.lock();
         let opened = keeper.is_shared().then(Instant::now);
-        *state = State { is_known: kept.is_some(), was_fresh: opened.is_none(), resumed: None };
+        *state = State {
+            is_known: kept.is_some(),
+            was_fresh: opened.is_none(),
+            resumed: opened,
+            vouched: opened,
+        };
         self.current.store(Arc::new(kept.unwrap_or_default()));
         let source = Source { keeper: Box::new(keeper), apply: Box::new(apply), opened };
         (self.source.get_or_init(|| source).apply)(&self.current());
@@ -187,7 +213,19 @@ impl CatalogCopy {
         self.state.lock().is_known.then(|| self.current())
     }
 
-    /// Whether the copy holds every change that was acknowledged more than [`LEASE`] ago.
+    /// The same, for another store that renews its lease by it.
+    pub(crate) fn vouch(&self) -> Option<Arc<Catalog>> {
+        self.state.lock().vouched = Some(Instant::now());
+        self.known()
+    }
+
+    /// How long a lease may still last that this store has vouched for.
+    pub(crate) fn vouched_for(&self) -> Duration {
+        let vouched = self.state.lock().vouched;
+        vouched.map_or(Duration::ZERO, |at| LEASE_WITH_DRIFT.saturating_sub(at.elapsed()))
+    }
+
+    /// Whether the copy holds every change that was acknowledged as [`Until::Binding`].
     pub(crate) fn is_fresh(&self) -> bool {
         !self.lease_left().is_zero()
     }
@@ -203,8 +241,8 @@ impl CatalogCopy {
         Some(self.source.get()?.opened? + end)
     }
 
-    /// Gives a store that was paused beyond its lease a moment to renew it. One that has been
-    /// running has tried already, so its clients do not wait.
+    /// Gives a store that has just started, or was paused beyond its lease, a moment to renew it.
+    /// One that has been running has tried already, so its clients do not wait.
     pub(crate) async fn wait_after_pause(&self) {
         while !self.is_fresh() {
             self.check_lease();
@@ -215,7 +253,8 @@ impl CatalogCopy {
         }
     }
 
-    /// Renews the lease: the copy holds every change that was acknowledged before `asked`.
+    /// Renews the lease: the copy and the namespaces are as new as those of the meta servers, or of
+    /// a majority of the stores, were at `asked`.
     pub(crate) fn confirm(&self, asked: Instant) {
         let mut state = self.state.lock();
         // Clients may have logged in since the lease ended, even if `apply` never saw that end.
@@ -259,29 +298,29 @@ impl CatalogCopy {
         self.keeper()?.cache().await
     }
 
-    /// Reads the newest catalog from the keeper, and renews the lease.
+    /// Reads the newest catalog from the keeper.
     pub(crate) async fn refresh(&self) -> Result<Arc<Catalog>, ChangeError> {
-        let (asked, known) = (Instant::now(), self.current());
+        let known = self.current();
         let newest = self.keeper()?.read(known.version).await?;
         // The keeper's catalog counts even if it is older, as after a rebuild of the meta servers.
         self.adopt(newest.map_or_else(|| Arc::clone(&known), Arc::new), Some(known.version));
-        self.confirm(asked);
         Ok(self.current())
     }
 
     /// Changes the catalog atomically, and returns what `edit` has returned once the change is
-    /// durable and in effect on all live stores. `edit` runs again if another store was faster.
+    /// durable and `until` holds. `edit` runs again if another store was faster.
     pub(crate) async fn change<T: Send + 'static>(
         self: Arc<Self>,
+        until: Until,
         mut edit: impl FnMut(&mut Catalog) -> Result<T, CommandError> + Send + 'static,
     ) -> Result<T, ChangeError> {
         // A task of its own: what is durable must take effect even if the caller leaves.
         let changing = tokio::spawn(async move {
             let (keeper, deadline) = (self.keeper()?, Instant::now() + QUEUE_TIMEOUT);
             let busy = || ChangeError::Failed("timed out waiting for other changes".into());
-            // Held to the end, which gives the stores that have lost a conflict time to win.
+            // Held while the catalog is sent, so that stores that have lost a conflict can win.
             let turn = tokio::time::timeout_at(deadline, self.turn.lock()).await;
-            let _turn = turn.map_err(|_| busy())?;
+            let turn = turn.map_err(|_| busy())?;
             let result = loop {
                 let old = self.refresh().await?;
                 let mut new = Catalog::clone(&old);
@@ -299,7 +338,12 @@ impl CatalogCopy {
                 }
             };
             // Even if nothing has changed: this may repeat a change whose outcome was unknown.
-            keeper.distribute().await.map(|()| result)
+            let distributed = keeper.distribute().await?;
+            drop(turn);
+            if until == Until::Binding {
+                keeper.wait_until_binding(distributed).await?;
+            }
+            Ok(result)
         });
         changing.await.unwrap_or_else(|error| Err(ChangeError::Unknown(error.to_string())))
     }

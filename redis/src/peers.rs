@@ -26,6 +26,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use futures_util::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use neokv_encoding::level;
 use neokv_raftstore::task;
 use neokv_raftstore::transport::Transport;
@@ -199,12 +200,9 @@ impl Peers {
         self.ask_each(request, chosen.map(|(store, _)| store).collect())
     }
 
-    /// As [`Peers::ask`], but to every other store: without the meta servers, a store that has come
-    /// back still counts as down.
-    pub(crate) async fn ask_all(&self, request: Body) -> Vec<Response> {
-        let others = self.cluster.iter().flat_map(|cluster| cluster.others());
-        let stores = others.map(|(store, _)| store).collect();
-        self.ask_each(request, stores).await
+    /// Whether the routes have this store.
+    pub(crate) fn knows(&self, store: u64) -> bool {
+        self.cluster.iter().flat_map(|cluster| cluster.others()).any(|(other, _)| other == store)
     }
 
     /// The IDs of the other stores that are up.
@@ -234,6 +232,22 @@ impl Peers {
             });
             join_all(calls).await.into_iter().flatten().flatten().collect()
         }
+    }
+
+    /// As [`Peers::ask_each`], but yields each answer as it arrives, with the ID of its store.
+    pub(crate) fn answers(
+        &self,
+        request: Body,
+        stores: BTreeSet<u64>,
+    ) -> BoxStream<'static, (u64, Response)> {
+        let Some(cluster) = &self.cluster else { return stream::empty().boxed() };
+        let call = Call::new(cluster.level.get(), None, request);
+        let calls = stores.into_iter().map(|store| {
+            let sent = call.send(&*cluster.transport, store);
+            let answer = tokio::time::timeout(BROADCAST_TIMEOUT, sent);
+            async move { Some((store, answer.await.ok()?.ok()?)) }
+        });
+        calls.collect::<FuturesUnordered<_>>().filter_map(std::future::ready).boxed()
     }
 
     /// Advances a sender's stream past a batch of `count` items.

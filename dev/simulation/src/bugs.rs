@@ -217,16 +217,6 @@ pub const BUGS: &[Bug] = &[
         ]],
     },
     Bug {
-        name: "a catalog change overwrites another",
-        seeds: (20, ""),
-        edits: &[["meta/src/decide/catalog.rs", "new.version != old.version", "false"]],
-    },
-    Bug {
-        name: "a catalog lease is renewed without a majority",
-        seeds: (200, ""),
-        edits: &[["redis/src/cluster/catalog.rs", "confirmed > stores / 2", "true"]],
-    },
-    Bug {
         name: "a snapshot overlaps another Region",
         seeds: (100, "SlowSnapshots"),
         edits: &[[

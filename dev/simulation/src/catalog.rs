@@ -23,7 +23,7 @@ use crate::network::address;
 use crate::scenario::{FAULTS, Scenario, host_name};
 use crate::{clock, liveness, trace};
 
-/// The documented time after which a change holds on every store that serves users.
+/// How long a store may serve without news, and so how long a change may wait for it.
 const LEASE_MS: u64 = 10_000;
 
 /// How long after the stores' last fault they must serve users, with or without meta servers.
@@ -34,6 +34,9 @@ const PERIOD_MS: u64 = 1500;
 
 /// How long a client waits for a reply.
 const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long an administrator does: a change may wait for a lease to end.
+const CHANGE_TIMEOUT: Duration = Duration::from_millis(2 * LEASE_MS);
 
 /// The user that stores are watched as. It also collects the key patterns.
 const WATCHER: &str = "watcher";
@@ -122,7 +125,9 @@ impl Names {
                 }
             };
             let before = self.0.lock().insert(name.clone(), (kind, State::Unknown));
-            let (reply, now) = (session.call(&words).await, clock::now_ms());
+            let reply = timeout(CHANGE_TIMEOUT, call(&mut session.0, &words)).await;
+            let reply = reply.ok().and_then(Result::ok);
+            let now = clock::now_ms();
             let verb = if is_removal { "remove" } else { "add" };
             trace::note("catalog", format!("{verb} {kind:?} {name}: {reply:?}"));
             let state = match reply {
@@ -165,7 +170,7 @@ impl Names {
                 (State::Removed(at), true) => (at, "still has"),
                 _ => continue,
             };
-            if at + LEASE_MS <= asked {
+            if at < asked {
                 let host = host_name(host);
                 return Err(format!(
                     "a change of the catalog is lost: {host} {what} {name} at \
@@ -199,7 +204,7 @@ impl Names {
         Ok(())
     }
 
-    /// A store that serves a user has all changes older than the lease, and healthy stores serve.
+    /// A store that serves a user has all acknowledged changes, and healthy stores serve.
     async fn check_lists(
         &self,
         scenario: &Scenario,
@@ -227,15 +232,15 @@ impl Names {
         }
     }
 
-    /// A user that was deleted a lease ago cannot log in, nor use a connection that it has `held`.
+    /// A user whose deletion was acknowledged cannot log in, nor use a connection it has `held`.
     async fn check_logins(
         &self,
         host: usize,
         held: &mut Option<(String, Session)>,
     ) -> Result<(), String> {
         let asked = clock::now_ms();
-        let is_overdue = |state| matches!(state, State::Removed(at) if at + LEASE_MS <= asked);
-        let deleted = self.select(Kind::User, is_overdue);
+        let is_deleted = |state| matches!(state, State::Removed(at) if at < asked);
+        let deleted = self.select(Kind::User, is_deleted);
         let served = |user| Err(format!("a deleted user is served: {user} by {}", host_name(host)));
         if let Some(user) = clock::draw(|rng| rng.choice(&deleted))
             && let Some(Ok(_)) = Session::log_in(host, user).await

@@ -17,7 +17,7 @@
 //! | [`workloads`] | what is sent on the data path, and its checkers |
 //! | [`catalog`] | users and function libraries: their changes, and their checks |
 //! | [`faults`] | how the faults are carried out |
-//! | [`run`], [`bugs`], [`feed_bugs`], [`row_bugs`], [`search_bugs`], [`spanning_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
+//! | [`run`], [`bugs`], [`catalog_bugs`], [`feed_bugs`], [`row_bugs`], [`search_bugs`], [`spanning_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
 //!
 //! # A run
 //!
@@ -121,13 +121,15 @@
 //! change feed are in `dev/simulation/src/feed_bugs.rs`, and those of requests across Regions in
 //! `dev/simulation/src/spanning_bugs.rs`. Those of packed collections and of the filters of absent
 //! keys are in `dev/simulation/src/row_bugs.rs`, and those of search indexes in
-//! `dev/simulation/src/search_bugs.rs`.
+//! `dev/simulation/src/search_bugs.rs`. Those of the catalog are in
+//! `dev/simulation/src/catalog_bugs.rs`.
 
 #[path = "../../../tests/src/async_client.rs"]
 mod async_client;
 mod bugs;
 mod campaign;
 mod catalog;
+mod catalog_bugs;
 mod clients;
 mod clock;
 mod cut;

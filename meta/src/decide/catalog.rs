@@ -19,12 +19,18 @@ use crate::records::{Draft, Records};
 ///
 /// These are the servers of another cluster, or the record is corrupt.
 pub(crate) fn read(records: &Records, cluster: u64) -> Result<Catalog, Refusal> {
-    if records.cluster().is_none_or(|known| known.id != cluster) {
-        return Err("these meta servers belong to another cluster".into());
-    }
+    check_cluster(records, cluster)?;
     let mut catalog = records.catalog().map_err(|error| error.to_string())?;
     catalog.oracle_ms = records.time_until_ms();
     Ok(catalog)
+}
+
+/// Refuses a caller from another cluster.
+pub(crate) fn check_cluster(records: &Records, cluster: u64) -> Result<(), Refusal> {
+    if records.cluster().is_none_or(|known| known.id != cluster) {
+        return Err("these meta servers belong to another cluster".into());
+    }
+    Ok(())
 }
 
 /// Replaces the catalog with `new`, if it still has the version of `new`. Returns what was stored;

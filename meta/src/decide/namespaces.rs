@@ -1,6 +1,7 @@
 //! Namespaces: parts of the keyspace that do not see each other, each behind a token.
 //!
-//! Namespace 0 is what clients see that give no token. It has no record, unless it has a quota.
+//! Namespace 0 is what clients see that give no token. It has no record, unless it has a quota or
+//! a token.
 
 use std::ops::Range;
 

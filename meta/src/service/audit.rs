@@ -103,7 +103,8 @@ fn describe(change: &Change, before: &Records) -> (&'static str, String) {
 fn namespace(put: &api::PutNamespace, before: &Records) -> String {
     let new = put.namespace.clone().unwrap_or_default();
     let old = before.namespaces().find(|(id, _)| *id == put.id);
-    let keeps_token = old.is_some_and(|(_, old)| old.token_sha256 == new.token_sha256);
+    let keeps_token = new.token_sha256.is_empty()
+        || old.is_some_and(|(_, old)| old.token_sha256 == new.token_sha256);
     let limit = |limit: u64| if limit == 0 { "unlimited".into() } else { limit.to_string() };
     format!(
         "namespace {} ({}): {} token, commands/s {}, bytes/s {}",

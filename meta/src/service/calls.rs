@@ -8,6 +8,7 @@ use neokv_encoding::level;
 use neokv_encoding::meta::proto;
 use neokv_encoding::raft::Peer;
 use neokv_encoding::region::Descriptor;
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::status::status;
@@ -109,6 +110,13 @@ impl Meta for Arc<MetaService> {
         let all = self.exchange_catalog(request.into_inner()).await;
         answer(all.map(|all| api::CatalogReply { catalog: all.map(|all| all.to_bytes()) }))
     }
+
+    async fn propagation(
+        &self,
+        request: Request<api::PropagationRequest>,
+    ) -> Result<Response<api::PropagationReply>, Status> {
+        answer(self.check_propagation(request.into_inner()).await)
+    }
 }
 
 fn answer<T>(result: Result<T, MetaError>) -> Result<Response<T>, Status> {
@@ -170,6 +178,9 @@ impl MetaService {
         let failed = request.failed_peers.iter().copied().collect();
         lead.reports.store(id, StoreReport { capacity, used, is_full, failed }, now);
         lead.reports.set_health(id, request.health);
+        lead.leases.renew(id, request.copies.unwrap_or_default(), Instant::now());
+        // Read under the lock: a change that has not waited for this lease must be in the reply.
+        let namespaces = schema::news(&self.registry.unconfirmed(), &request.namespaces_version);
         request.cpu.iter().for_each(|cpu| lead.reports.meters.store(id, cpu, now));
         for ((descriptor, report), led) in led.into_iter().zip(&request.regions) {
             lead.reports.region(descriptor.id, report);
@@ -181,7 +192,7 @@ impl MetaService {
         Ok(api::HeartbeatReply {
             routes: routes.news(&request.routes_version, request.takes_route_changes),
             errands: lead.errands.get(&id).cloned().unwrap_or_default(),
-            namespaces: schema::news(&records, &request.namespaces_version),
+            namespaces,
             notice: Some(self.notice(&records)),
             servers: Some(self.servers()),
         })
@@ -212,6 +223,21 @@ impl MetaService {
         let now_ms = self.registry.now_ms();
         let edit = self.registry.edit(|it| catalog::replace(it, cluster, new.clone(), now_ms));
         Ok(edit.await?.0)
+    }
+
+    /// Tells whether a version of the catalog binds every store yet.
+    async fn check_propagation(
+        &self,
+        request: api::PropagationRequest,
+    ) -> Result<api::PropagationReply, MetaError> {
+        let records = self.confirmed().await?;
+        catalog::check_cluster(&records, request.cluster).map_err(refuse)?;
+        let version = match request.version {
+            Some(version) => version,
+            None => catalog::read(&records, request.cluster).map_err(refuse)?.version,
+        };
+        let leases = &self.lead.lock().leases;
+        Ok(leases.propagation(&records, version, &request.confirmed, Instant::now()))
     }
 
     /// Records the shapes of Regions that are news, all in one write.

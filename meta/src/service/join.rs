@@ -56,9 +56,8 @@ impl MetaService {
             mark: mark.filter(|_| levels::active(&records) >= level::LINEAGE),
             ..Default::default()
         };
-        let up =
-            routes::up(&records, &self.lead.lock().reports, self.settings(&records), self.now());
-        if let Some(other) = stores::using_address(&records, id, &store, &up) {
+        let running = self.running(&records);
+        if let Some(other) = stores::using_address(&records, id, &store, &running) {
             // It may be gone, with this store in its place. If it is not, `announce` refuses.
             if !self.outlives_contender(other, request.lineage.as_ref()) {
                 let why = format!("store {other} may still be running at this store's address");
@@ -69,7 +68,12 @@ impl MetaService {
             // Here, because the level may be raised at this moment.
             check_level(request.max_level, draft.records())?;
             let id = if id == 0 { stores::allocate_id(draft, self.members_level())? } else { id };
-            stores::announce(draft, id, store.clone(), &up).map(|is_news| (id, is_news))
+            // Edits run one at a time, so of two stores that ask at once the second sees the first.
+            let running = self.running(draft.records());
+            let is_news = stores::announce(draft, id, store.clone(), &running)?;
+            let now = self.now();
+            self.lead.lock().joined.insert(id, now);
+            Ok((id, is_news))
         };
         let ((id, is_news), _) = self.registry.edit(announce).await?;
         if is_news {
@@ -79,6 +83,17 @@ impl MetaService {
         lead.contenders.retain(|(store, _), _| *store != id);
         mark.into_iter().for_each(|mark| lead.reports.marks.report(id, id, mark));
         Ok(api::JoinReply { cluster, store: id, notice: Some(self.notice(&records)) })
+    }
+
+    /// The stores that hold their addresses: those that are up, or have only just joined.
+    fn running(&self, records: &Records) -> Vec<u64> {
+        let settings = self.settings(records);
+        let now = self.now();
+        let mut lead = self.lead.lock();
+        lead.joined.retain(|_, joined| now.saturating_sub(*joined) < settings.disconnected_after);
+        let mut running = routes::up(records, &lead.reports, settings, now);
+        running.extend(lead.joined.keys());
+        running
     }
 
     /// Refuses a stale directory, and a second process for a store that is running.

@@ -49,6 +49,7 @@ use neokv_encoding::meta::proto;
 use neokv_encoding::region::Descriptor;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 pub use self::describe::describe_records;
 use crate::agenda::{Agenda, DONE, Errand};
@@ -57,6 +58,7 @@ use crate::api::meta_server::MetaServer;
 use crate::cluster::Settings;
 use crate::decide::{self, cluster, operators, regions};
 use crate::ids::Ids;
+use crate::leases::Leases;
 use crate::measure::cluster::EndedOperators;
 use crate::operator::Step;
 use crate::records::Records;
@@ -78,8 +80,8 @@ const IDLE_TICK_PER_REGION: Duration = Duration::from_millis(4);
 /// The longest that this makes it.
 const LONGEST_IDLE_TICK: Duration = Duration::from_secs(4);
 
-/// Largest call. A store with sixteen thousand Regions reports about two megabytes.
-const LARGEST_CALL: usize = 16 << 20;
+/// Largest call. A rebuild sends all records at once: the catalog, and 150 bytes per namespace.
+const LARGEST_CALL: usize = 256 << 20;
 
 /// What the first leader makes of an empty registry, and how the cluster is looked after.
 #[derive(Clone, Debug)]
@@ -121,6 +123,9 @@ struct Lead {
     /// Processes that wait for the id or address of a store that may be running, by that store and
     /// their incarnations: when they first asked.
     contenders: BTreeMap<(u64, u64), Duration>,
+    /// When stores have joined. Each holds its addresses before its first heartbeat.
+    joined: BTreeMap<u64, Duration>,
+    leases: Leases,
     marks_recorded: Duration,
     /// Stores whose records are still to be renewed after an outage of the meta servers.
     excused: BTreeSet<u64>,
@@ -138,6 +143,8 @@ impl Lead {
             planned: (now, Weak::new()),
             waiting: BTreeMap::new(),
             contenders: BTreeMap::new(),
+            joined: BTreeMap::new(),
+            leases: Leases::since(Instant::now()),
             marks_recorded: now,
             excused: BTreeSet::new(),
             ended: EndedOperators::default(),

@@ -17,7 +17,8 @@ pub(super) fn news(records: &Records, known: &str) -> Option<api::Namespaces> {
     let namespaces = records.namespaces();
     let namespaces = namespaces
         .map(|(id, namespace)| api::KnownNamespace { id, namespace: Some(namespace.clone()) });
-    Some(api::Namespaces { version, namespaces: namespaces.collect(), restoring })
+    let catalog_version = records.catalog().map_or(0, |catalog| catalog.version);
+    Some(api::Namespaces { version, namespaces: namespaces.collect(), restoring, catalog_version })
 }
 
 /// What tells the namespaces of two instants apart: how many there are, and the newest revision.

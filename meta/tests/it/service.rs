@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use neokv_encoding::meta::proto;
-use neokv_encoding::raft::PeerRole;
-use neokv_encoding::region::Descriptor;
+use neokv_encoding::meta::Name;
+use neokv_encoding::meta::proto::{self, record::Kind};
+use neokv_encoding::raft::{Peer, PeerRole};
+use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_encoding::slot::SlotRange;
 use neokv_meta::api::change_request::Change;
 use neokv_meta::api::{self, store_wish::Wish};
 use neokv_meta::client::Client;
 use neokv_meta::cluster::Settings;
+use neokv_meta::decide::cluster::FIRST_EPOCH;
 use neokv_meta::registry::MetaError;
 use neokv_meta::service::{MetaService, Wishes};
 use tokio::sync::watch;
@@ -340,6 +342,75 @@ async fn an_address_is_refused_only_while_its_store_sends_heartbeats() {
     let store = client.join(join("b")).await.unwrap().store;
     client.heartbeat(api::HeartbeatRequest { store, ..heartbeat }).await.unwrap();
     assert!(join_at("b").await.unwrap().store > store);
+    meta.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_one_new_store_gets_the_address_of_a_dead_one() {
+    let settings = Settings { disconnected_after: Duration::from_secs(5), ..Settings::default() };
+    let meta = Meta::begin(settings).await;
+    let client = meta.client();
+    client.join(join("a")).await.unwrap();
+    until("the store counts as dead", async || {
+        client.describe().await.unwrap().stores[0].state != "up"
+    })
+    .await;
+    let joins = futures_util::future::join_all([(); 3].map(|()| client.join(join("a"))));
+    let beating = async {
+        loop {
+            // A store opens its directory before its first heartbeat.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let known = client.describe().await.unwrap();
+            let cluster = known.cluster.unwrap().id;
+            for store in known.stores.iter().skip(1).map(|store| store.id) {
+                let heartbeat = api::HeartbeatRequest { cluster, store, ..Default::default() };
+                client.heartbeat(heartbeat).await.unwrap();
+            }
+        }
+    };
+    let replies = tokio::select! { it = joins => it, () = beating => unreachable!() };
+    let joined: Vec<u64> = replies.iter().flatten().map(|reply| reply.store).collect();
+    assert_eq!(joined, [2], "{replies:?}");
+    meta.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_and_replies_may_exceed_the_default_limit_of_grpc() {
+    const COUNT: u32 = 150_000;
+    let meta = Meta::begin(Settings::default()).await;
+    let client = meta.client();
+    until("a cluster", async || client.describe().await.unwrap().cluster.is_some()).await;
+    let change = |name: Name, kind| proto::Change {
+        name: name.to_string(),
+        record: Some(proto::Record { kind: Some(kind) }),
+    };
+    let namespace = |id: u32| {
+        let namespace = proto::Namespace {
+            name: format!("{id:064}"),
+            token_sha256: format!("{id:032}").into(),
+            ..Default::default()
+        };
+        change(Name::Namespace(id), Kind::Namespace(namespace))
+    };
+    let cluster = proto::Cluster { id: 7, replicas: 3, ..Default::default() };
+    let cluster = change(Name::Cluster, Kind::Cluster(cluster));
+    let region = Descriptor {
+        id: 1,
+        slots: SlotRange::ALL,
+        epoch: FIRST_EPOCH,
+        peers: vec![Peer { id: 2, store: 3, role: PeerRole::Voter }],
+        state: RegionState::Normal,
+    };
+    let region = proto::Region { descriptor: region.encode().into() };
+    let region = change(Name::Region(1), Kind::Region(region));
+    let records = (1..=COUNT).map(namespace).chain([cluster, region]).collect();
+    client.change(Change::Rebuild(api::Rebuild { records })).await.unwrap();
+
+    let api::JoinReply { cluster, store, .. } = client.join(join("a")).await.unwrap();
+    let heartbeat = api::HeartbeatRequest { cluster, store, ..Default::default() };
+    let news = client.heartbeat(heartbeat).await.unwrap().namespaces.unwrap();
+    assert_eq!(news.namespaces.len(), COUNT as usize);
+    assert_eq!(client.describe().await.unwrap().namespaces.len(), COUNT as usize);
     meta.stop().await;
 }
 

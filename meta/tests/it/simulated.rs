@@ -37,6 +37,7 @@ pub async fn store(client: Client, simulated: Shared, host: &str) -> (u64, JoinH
     let api::JoinReply { cluster, store, .. } = client.join(join(host)).await.unwrap();
     let task = tokio::spawn(async move {
         let mut routes_version = String::new();
+        let mut version = 0;
         while !simulated.lock().unwrap().stop {
             tokio::time::sleep(Duration::from_millis(20)).await;
             if simulated.lock().unwrap().silent.contains(&store) {
@@ -49,6 +50,7 @@ pub async fn store(client: Client, simulated: Shared, host: &str) -> (u64, JoinH
                 used: 1 << 30,
                 regions: led_by(&simulated, store),
                 routes_version: routes_version.clone(),
+                copies: Some(api::Copies { in_effect: version, synced: version, vouched_ms: 0 }),
                 ..Default::default()
             };
             let Ok(reply) = client.heartbeat(request).await else { continue };
@@ -56,6 +58,7 @@ pub async fn store(client: Client, simulated: Shared, host: &str) -> (u64, JoinH
                 make_first(&simulated, store, &routes);
                 routes_version = routes.version;
             }
+            version = reply.namespaces.map_or(version, |news| news.catalog_version);
             obey(&simulated, &reply.errands);
         }
     });

@@ -24,12 +24,14 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use neokv_encoding::meta::proto;
+use neokv_meta::api;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use self::users::Confirmation;
+pub use self::users::add_default_password;
 use crate::access::acl::{DEFAULT, User, Users};
 use crate::access::databases::Databases;
 use crate::access::password::Password;
@@ -92,6 +94,8 @@ pub struct Schema {
     refuses_unknown_secrets: AtomicBool,
     databases: Arc<Databases>,
     catalog: Arc<CatalogCopy>,
+    /// The namespaces as the meta servers have sent them, to be passed on to other stores.
+    namespaces_copy: ArcSwapOption<api::Namespaces>,
     /// For the clients that log in while the catalog is stale.
     next_confirmation: ArcSwap<Confirmation>,
     timestamps: Arc<Timestamps>,
@@ -161,6 +165,7 @@ impl Schema {
             databases,
             quotas: Arc::default(),
             catalog: Arc::default(),
+            namespaces_copy: ArcSwapOption::empty(),
             next_confirmation: ArcSwap::default(),
             timestamps: Arc::default(),
             is_loading,
@@ -191,6 +196,15 @@ impl Schema {
     /// The catalog, which is distributed like the namespaces.
     pub(crate) fn catalog(&self) -> Arc<CatalogCopy> {
         Arc::clone(&self.catalog)
+    }
+
+    /// The message that the namespaces were learned from; `None` before there is one.
+    pub(crate) fn namespaces_copy(&self) -> Option<Arc<api::Namespaces>> {
+        self.namespaces_copy.load_full()
+    }
+
+    pub(crate) fn set_namespaces_copy(&self, message: Arc<api::Namespaces>) {
+        self.namespaces_copy.store(Some(message));
     }
 
     /// The timestamps, which all namespaces share.

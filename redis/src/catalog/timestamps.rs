@@ -60,7 +60,7 @@ impl Oracle for LocalOracle {
             let plan = tso::plan(next, until_ms, self.clock.now_ms(), count);
             let plan = plan.ok_or("the system clock is beyond the largest possible timestamp")?;
             if let Some(save_ms) = plan.save_ms {
-                let saved = Arc::clone(&self.catalog).change(move |catalog| {
+                let saved = Arc::clone(&self.catalog).change(super::Until::Sent, move |catalog| {
                     catalog.oracle_ms = save_ms;
                     Ok(())
                 });

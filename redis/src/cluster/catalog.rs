@@ -1,28 +1,37 @@
 //! The catalog of a cluster: the meta servers keep it, and each store has a copy under a lease.
 //!
 //! ```text
-//! a change    is acknowledged once the meta servers and half of the stores have synced it
+//! a change    is acknowledged once the meta servers and half of the stores have synced it, and the
+//!             other stores have it too or have lost their leases
 //! the lease   is renewed by a heartbeat; without one, by asking a majority of the stores
 //! ```
 //!
 //! Any majority includes one of that half, so either renewal brings every acknowledged change. An
 //! outage of the meta servers therefore stops changes but not clients, and only a store that is cut
-//! off from both loses its lease.
+//! off from both loses its lease. The lease covers the namespaces too. [`neokv_meta::leases`] has
+//! the part of the meta servers.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use neokv_encoding::catalog::{Catalog, FILE, LEVEL};
+use neokv_encoding::level::BINDING_CHANGES;
+use neokv_meta::api;
 use neokv_meta::client::Client;
 use neokv_meta::registry::MetaError;
 use neokv_raftstore::task;
+use prost::Message;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::kept::{KeptFile, WAIT};
-use crate::catalog::{self, CatalogCopy, ChangeError, Keeper, Kept, LEASE};
-use crate::peers::rpc::{Question, Response};
+use super::namespaces::NamespaceTable;
+use super::routes::{RouteTable, Routes};
+use crate::catalog::{self, CatalogCopy, ChangeError, Distributed, Keeper, Kept, LEASE};
+use crate::peers::rpc::{Question, RenewLease, Renewal, Response};
 use crate::server::Context;
 
 /// How long after the last renewal the other stores are asked.
@@ -96,43 +105,134 @@ impl Keeper for MetaCatalog {
         })
     }
 
-    fn distribute(&self) -> Kept<'_, ()> {
+    fn distribute(&self) -> Kept<'_, Distributed> {
         Box::pin(async move {
             let context = self.context()?;
             let (peers, current) = (&context.services.peers, context.schema.catalog().current());
-            let stores = peers.stores();
             let request = Question::AdoptCatalog(current.to_bytes()).into();
-            let here = timeout(CACHE_TIMEOUT, self.cache());
-            let (here, others) = tokio::join!(here, peers.ask(request, |_| true));
-            let others = others.iter().filter(|answer| answer.has_effect()).count();
-            let confirmed = others + usize::from(matches!(here, Ok(Ok(()))));
-            if confirmed < stores.div_ceil(2) {
-                return Err(ChangeError::Unconfirmed { confirmed, stores });
+            let others = peers.answers(request, peers.up()).collect::<Vec<_>>();
+            let (here, others) = tokio::join!(timeout(CACHE_TIMEOUT, self.cache()), others);
+            let others = others.iter().filter(|(_, answer)| answer.has_effect());
+            let here = matches!(here, Ok(Ok(()))).then(|| context.store.id());
+            let confirmed = others.map(|(store, _)| *store).chain(here).collect();
+            Ok(Distributed { version: current.version, confirmed })
+        })
+    }
+
+    fn wait_until_binding(&self, Distributed { version, confirmed }: Distributed) -> Kept<'_, ()> {
+        Box::pin(async move {
+            let services = Arc::clone(&self.context()?.services);
+            if services.level.get() >= BINDING_CHANGES {
+                let waited = self.client.wait_until_binding(self.cluster, Some(version), confirmed);
+                return waited.await.map_err(|why| ChangeError::Unconfirmed(why.to_string()));
+            }
+            // Stores of earlier releases do not report their copies, so nobody waits for leases.
+            let count = confirmed.len();
+            let stores = services.peers.stores();
+            if count < stores.div_ceil(2) {
+                let why = format!("only {count} of {stores} stores have confirmed it");
+                return Err(ChangeError::Unconfirmed(why));
             }
             Ok(())
         })
     }
 }
 
-/// Keeps a store's copy of the catalog current, and renews its lease.
+/// Keeps a store's copies of the catalog and of the namespaces current, and renews their lease.
 #[derive(Clone)]
 pub(super) struct CatalogFollower {
     context: Arc<Context>,
     copy: Arc<CatalogCopy>,
+    namespaces: NamespaceTable,
+    routes: RouteTable,
+    /// [`MetaCatalog::cached`].
+    cached: Arc<Mutex<Option<u64>>>,
     /// The versions of the namespaces and of the catalog at the last read.
     read_at: Arc<parking_lot::Mutex<Option<(String, u64)>>>,
 }
 
+/// The state of a store before it sends a heartbeat.
+#[derive(Clone, Copy)]
+pub(super) struct Asked {
+    at: Instant,
+    /// [`NamespaceTable::catalog_version`].
+    namespaces: u64,
+}
+
+/// The versions of the catalog that a store's copies have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Versions {
+    catalog: u64,
+    namespaces: u64,
+    are_synced: bool,
+}
+
 impl CatalogFollower {
     /// Puts the cached catalog into effect. Reads a file.
-    pub(super) fn open(context: &Arc<Context>, client: Arc<Client>, cluster: u64) -> Self {
+    pub(super) fn open(
+        context: &Arc<Context>,
+        client: Arc<Client>,
+        cluster: u64,
+        namespaces: NamespaceTable,
+        routes: RouteTable,
+    ) -> Self {
         let dir = context.settings.config.dir.clone();
         let kept = KeptFile::new(&dir, FILE).load::<Catalog>();
         let cached = Arc::new(Mutex::new(kept.as_ref().map(|kept| kept.version)));
-        let keeper = MetaCatalog { context: Arc::downgrade(context), client, cluster, dir, cached };
+        let keeper = MetaCatalog {
+            context: Arc::downgrade(context),
+            client,
+            cluster,
+            dir,
+            cached: Arc::clone(&cached),
+        };
         context.open_catalog(keeper, kept);
         let (context, copy) = (Arc::clone(context), context.schema.catalog());
-        CatalogFollower { context, copy, read_at: Arc::default() }
+        CatalogFollower { context, copy, namespaces, routes, cached, read_at: Arc::default() }
+    }
+
+    /// Whenever these change, a change may be waiting for the next heartbeat.
+    pub(super) fn versions(&self) -> Versions {
+        let namespaces = self.namespaces.catalog_version();
+        let cached = self.cached.try_lock().ok().and_then(|cached| *cached);
+        let are_synced = self.namespaces.is_synced() && cached.is_some_and(|it| it >= namespaces);
+        Versions { catalog: self.copy.current().version, namespaces, are_synced }
+    }
+
+    /// What a heartbeat says of the copies.
+    pub(super) fn report(&self) -> api::Copies {
+        let versions = self.versions();
+        let in_effect = versions.catalog.min(versions.namespaces);
+        // After the versions, so that it covers every renewal by older ones.
+        let vouched_ms = self.copy.vouched_for().as_millis().try_into().unwrap_or(u64::MAX);
+        api::Copies {
+            in_effect,
+            synced: if versions.are_synced { in_effect } else { 0 },
+            vouched_ms,
+        }
+    }
+
+    /// Call it before a heartbeat is sent.
+    pub(super) fn ask(&self) -> Asked {
+        Asked { at: Instant::now(), namespaces: self.namespaces.catalog_version() }
+    }
+
+    /// Follows the reply to a heartbeat, which has the namespaces if they have changed.
+    pub(super) async fn follow(&self, namespaces: Option<api::Namespaces>, asked: Asked) {
+        let version = namespaces.as_ref().map(|message| message.version.clone());
+        let has_catalog = self.read(version.unwrap_or_else(|| self.namespaces.version())).await;
+        // Those of the meta servers count even if they are older, as after a rebuild, unless
+        // another store has sent newer ones meanwhile.
+        let is_adopted = namespaces.is_some_and(|message| match has_catalog {
+            true => self.namespaces.adopt(message, Some(asked.namespaces)),
+            false => self.namespaces.adopt_without_catalog(message, asked.namespaces),
+        });
+        if has_catalog {
+            self.copy.confirm(asked.at);
+        }
+        if is_adopted {
+            self.namespaces.keep().await;
+        }
     }
 
     /// Whether the cluster has a catalog. Another store may send it before the level arrives.
@@ -140,13 +240,11 @@ impl CatalogFollower {
         self.context.services.level.get() >= LEVEL || self.copy.current().version != 0
     }
 
-    /// Follows the reply to a heartbeat that was sent at `asked`, and returns whether the copy is
-    /// current. The version of the namespaces changes with the catalog, so an equal one needs no
-    /// read.
-    pub(super) async fn follow(&self, namespaces: String, asked: Instant) -> bool {
+    /// Reads the catalog, and returns whether the copy is current. The version of the namespaces
+    /// changes with the catalog, so an equal one needs no read.
+    async fn read(&self, namespaces: String) -> bool {
         let now = (namespaces, self.copy.current().version);
         if !self.has_catalog() || self.read_at.lock().as_ref() == Some(&now) {
-            self.copy.confirm(asked);
             return true;
         }
         let read = self.copy.refresh().await;
@@ -184,37 +282,112 @@ impl CatalogFollower {
                 tokio::time::sleep(if left.is_zero() { RETRY_INTERVAL } else { left }).await;
                 self.copy.check_lease();
                 if !left.is_zero() && !self.copy.is_fresh() {
-                    tracing::warn!("failed to renew the catalog's lease; refusing ACL users");
+                    tracing::warn!("failed to renew the catalog's lease; refusing data commands");
                 }
             }
         };
         tokio::join!(renew, expire);
     }
 
-    /// Takes the newest catalog of the other stores, and renews the lease if a majority has one.
+    /// Takes the newest copies of the other stores, and renews the lease if a majority has some.
     async fn ask_stores(&self) {
-        let (asked, peers) = (Instant::now(), &self.context.services.peers);
-        if !self.has_catalog() {
-            // Until the routes have arrived, the level is not known.
-            if peers.stores() > 0 {
-                self.copy.confirm(asked);
-            }
+        let asked = Instant::now();
+        let routes = self.routes.load();
+        // Until the routes have arrived, the level is not known.
+        if routes.stores.is_empty() {
             return;
         }
-        let (known, stores) = (self.copy.known(), peers.stores());
-        let request = Question::CatalogAfter(known.as_ref().map_or(0, |known| known.version));
-        let mut confirmed = usize::from(known.is_some());
-        for answer in peers.ask_all(request.into()).await.iter().filter_map(Response::data) {
-            if let Ok(theirs) = Catalog::from_bytes(answer) {
-                self.copy.adopt(theirs, None);
-                confirmed += 1;
-            }
+        if !self.has_catalog() {
+            return self.copy.confirm(asked);
         }
-        if stores > 0 && confirmed > stores / 2 {
-            self.copy.confirm(asked);
+        let here = self.context.store.id();
+        let is_binding = self.context.services.level.get() >= BINDING_CHANGES;
+        let catalog_version = self.copy.current().version;
+        let namespaces_version = self.namespaces.catalog_version();
+        let question = match is_binding {
+            true => Question::RenewLease(RenewLease {
+                store: here,
+                catalog_version,
+                namespaces_version,
+            }),
+            false => Question::CatalogAfter(catalog_version),
+        };
+        let all: BTreeSet<u64> = routes.stores.keys().copied().collect();
+        let voters = if is_binding { without_replaced(&routes) } else { all.clone() };
+        // Also those that are down: without the meta servers, one that is back still counts so.
+        let others = all.into_iter().filter(|store| *store != here).collect();
+        let mut answers = self.context.services.peers.answers(question.into(), others);
+        let has_copies =
+            self.copy.known().is_some() && self.context.schema.namespaces_copy().is_some();
+        let mut confirmed = usize::from(has_copies && voters.contains(&here));
+        loop {
+            // At once, because a store that hangs would use up much of the lease.
+            if confirmed > voters.len() / 2 {
+                self.copy.confirm(asked);
+            }
+            let Some((store, answer)) = answers.next().await else { break };
+            let is_adopted = self.adopt(&answer, is_binding).await.is_some();
+            confirmed += usize::from(is_adopted && voters.contains(&store));
         }
         if self.copy.known().is_some() {
             let _logged = timeout(RETRY_INTERVAL, self.copy.cache()).await;
         }
+    }
+
+    /// Adopts what another store has answered. `None` if the copies may still be older than its.
+    async fn adopt(&self, answer: &Response, is_renewal: bool) -> Option<()> {
+        let bytes = answer.data()?.clone();
+        let renewal = match is_renewal {
+            true => Renewal::decode(bytes).ok()?,
+            false => Renewal { catalog: Some(bytes), namespaces: None },
+        };
+        // An empty catalog replaces none, and tells a store without one that there is no newer.
+        self.copy.adopt(Catalog::from_bytes(&renewal.catalog.unwrap_or_default()).ok()?, None);
+        let Some(bytes) = renewal.namespaces else { return Some(()) };
+        let message = api::Namespaces::decode(bytes).ok()?;
+        // A new token needs the catalog that goes with it.
+        if message.catalog_version > self.copy.current().version {
+            return None;
+        }
+        if self.namespaces.adopt(message, None) {
+            self.namespaces.keep().await;
+        }
+        Some(())
+    }
+}
+
+/// The stores of the routes, except those that are down and whose replicas were all replaced.
+/// Otherwise stores that died long ago would keep the living from being a majority.
+fn without_replaced(routes: &Routes) -> BTreeSet<u64> {
+    let peers = routes.regions.values().flat_map(|route| &route.descriptor.peers);
+    let holders: BTreeSet<u64> = peers.map(|peer| peer.store).collect();
+    let counted = routes.stores.iter().filter(|(id, store)| store.is_up || holders.contains(id));
+    counted.map(|(id, _)| *id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use neokv_encoding::raft::{Peer, PeerRole};
+    use neokv_encoding::region::{Descriptor, Epoch, RegionState};
+    use neokv_encoding::slot::SlotRange;
+
+    use super::*;
+
+    #[test]
+    fn a_dead_store_counts_only_while_it_has_a_replica() {
+        let region = Descriptor {
+            id: 1,
+            slots: SlotRange::ALL,
+            epoch: Epoch { version: 1, conf_ver: 1 },
+            peers: (1..=3).map(|id| Peer { id, store: id, role: PeerRole::Voter }).collect(),
+            state: RegionState::Normal,
+        };
+        let store = |id| api::StoreAddress { id, is_up: id != 3 && id != 4, ..Default::default() };
+        let routes = api::Routes {
+            regions: vec![api::Route { descriptor: region.encode().into(), leader: 1 }],
+            stores: (1..=5).map(store).collect(),
+            ..Default::default()
+        };
+        assert_eq!(without_replaced(&Routes::read(&routes).unwrap()), [1, 2, 3, 5].into());
     }
 }

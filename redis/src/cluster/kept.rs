@@ -64,6 +64,11 @@ impl KeptFile {
         }
     }
 
+    /// Whether the newest message is on disk.
+    pub(super) fn is_synced(&self) -> bool {
+        !self.pending.lock().has_writer
+    }
+
     /// False if a write has failed. Its bytes then stay pending, unless there are newer ones.
     fn write_pending(&self) -> bool {
         let next = || {

@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::catalog::CatalogFollower;
+use super::catalog::{CatalogFollower, Versions};
 use super::errands::Errands;
 use super::leaders;
 use super::meta_servers::{FAREWELL, MetaServers};
@@ -113,8 +113,13 @@ impl Link {
         let meter = Arc::new(Meter::new(Arc::clone(context)));
         let errands = Errands::new(Arc::clone(&store)).with_meter(Arc::clone(&meter));
         let namespaces = NamespaceTable::open(Arc::clone(context), &context.settings.config.dir);
-        let catalog =
-            CatalogFollower::open(context, Arc::clone(&meta.client), announcement.cluster);
+        let catalog = CatalogFollower::open(
+            context,
+            Arc::clone(&meta.client),
+            announcement.cluster,
+            namespaces.clone(),
+            routes.clone(),
+        );
         context.schema.timestamps().open(Arc::clone(&meta.client));
         let (stop, stopped) = watch::channel(false);
         let has_routes = !routes.load().stores.is_empty();
@@ -210,6 +215,7 @@ impl Talk {
         let (mut last, mut led) = (None, Led::default());
         loop {
             led.refresh(&self.store);
+            let reported = self.catalog.versions();
             let mut saying = pin!(async move {
                 match has_joined {
                     false => self.meta.join(self.announcement.clone()).await.map(drop),
@@ -240,7 +246,7 @@ impl Talk {
                     last = Some(error);
                 }
             }
-            self.wait(&mut led).await;
+            self.wait(&mut led, reported).await;
         }
     }
 
@@ -270,16 +276,19 @@ impl Talk {
         stores
     }
 
-    /// Waits for the next heartbeat: for a second, or until what is led here has changed or the
-    /// routes have proved stale.
-    async fn wait(&self, led: &mut Led) {
+    /// Waits for the next heartbeat: for a second, or until what is led here has changed, the
+    /// routes have proved stale, or the copies are no longer as `reported`.
+    async fn wait(&self, led: &mut Led, reported: Versions) {
         let end = Instant::now() + HEARTBEAT;
         while Instant::now() < end {
             // Each report visits every Region, so a store with many of them looks less often.
             let count = led.regions.len().try_into().unwrap_or(u32::MAX);
             let pause = LOOK_PER_REGION.saturating_mul(count);
             tokio::time::sleep(pause.clamp(LOOK, HEARTBEAT / 2)).await;
-            if self.routes.take_stale() || led.refresh(&self.store) {
+            if self.routes.take_stale()
+                || led.refresh(&self.store)
+                || self.catalog.versions() != reported
+            {
                 return;
             }
         }
@@ -291,6 +300,7 @@ impl Talk {
             store: self.announcement.store,
             routes_version: self.routes.load().version.clone(),
             namespaces_version: self.namespaces.version(),
+            copies: Some(self.catalog.report()),
             is_full: self.disk.refusing()
                 || matches!(self.store.engine().health(), Health::Full { .. }),
             ..report(Arc::clone(&self.store), Arc::clone(&self.meter), self.routes.load()).await
@@ -306,7 +316,7 @@ impl Talk {
 
     /// Reports, and follows what is answered.
     async fn heartbeat(&self) -> Result<(), MetaError> {
-        let asked = Instant::now();
+        let asked = self.catalog.ask();
         let reply = self.meta.heartbeat(self.request().await).await?;
         // At once: following the reply can take seconds, and the meta servers may be gone by then.
         self.note_heard(true);
@@ -320,14 +330,7 @@ impl Talk {
         // Each time, because what did not succeed is tried again. Before the namespaces, because
         // a new store then serves, and must know the level.
         self.adopt_routes();
-        let version = reply.namespaces.as_ref().map(|message| message.version.clone());
-        let version = version.unwrap_or_else(|| self.namespaces.version());
-        let has_catalog = self.catalog.follow(version, asked).await;
-        match reply.namespaces {
-            Some(message) if has_catalog => self.namespaces.replace(&message).await,
-            Some(message) => self.namespaces.replace_without_catalog(message).await,
-            None => {}
-        }
+        self.catalog.follow(reply.namespaces, asked).await;
         let routes = self.routes.load();
         if routes.stores.contains_key(&self.announcement.store) {
             self.meta.fence.retain_awaited(|store| routes.stores.contains_key(&store));

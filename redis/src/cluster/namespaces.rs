@@ -4,6 +4,7 @@
 //! token protects the keys. So a new store waits for the meta servers, and one that has been here
 //! before begins with what it has kept.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,8 +41,9 @@ impl NamespaceTable {
         let table = NamespaceTable { context, version, file: KeptFile::new(dir, FILE) };
         if let Some(kept) = table.file.load::<api::Namespaces>() {
             table.context.schema.set_restoring(&kept.restoring);
+            table.learn(kept);
             // They may be old: the first heartbeat brings the newest, whatever their version.
-            table.learn(&api::Namespaces { version: String::new(), ..kept });
+            table.version.send_replace(Some(String::new()));
         }
         table
     }
@@ -52,33 +54,53 @@ impl NamespaceTable {
         self.version.borrow().clone().unwrap_or_default()
     }
 
-    /// Whether a restore keeps clients out.
-    fn is_loading(&self) -> bool {
-        self.context.schema.is_loading()
+    /// The version of the catalog that they go with, by which two copies are ordered.
+    pub(super) fn catalog_version(&self) -> u64 {
+        self.context.schema.namespaces_copy().map_or(0, |copy| copy.catalog_version)
     }
 
-    /// These take the place of those before, also for clients that are connected.
-    pub async fn replace(&self, message: &api::Namespaces) {
+    /// Whether a restart would begin with them.
+    pub(super) fn is_synced(&self) -> bool {
+        self.file.is_synced()
+    }
+
+    /// Puts these into effect, also for clients that are connected, if they are newer or the copy
+    /// has the catalog version `replaces`. If it returns true, call [`NamespaceTable::keep`] next.
+    pub(super) fn adopt(&self, message: api::Namespaces, replaces: Option<u64>) -> bool {
         let schema = &self.context.schema;
+        let known = self.catalog_version();
+        if message.catalog_version <= known && replaces != Some(known) {
+            return false;
+        }
         // Rows are accepted only while clients are refused, also after a restart.
         if message.restoring != schema.restoring() {
             schema.set_restoring("");
         }
         self.learn(message);
-        self.file.keep(message).await;
-        if message.restoring.is_empty() || self.has_kept(&message.restoring).await {
+        true
+    }
+
+    /// Like [`NamespaceTable::adopt`], while the catalog that goes with them is missing.
+    pub(super) fn adopt_without_catalog(&self, message: api::Namespaces, replaces: u64) -> bool {
+        let schema = &self.context.schema;
+        // A restore must not end here before its users have arrived.
+        !schema.is_loading() && self.adopt(without_new_tokens(message, schema), Some(replaces))
+    }
+
+    /// Writes the namespaces that are in effect to their file.
+    pub(super) async fn keep(&self) {
+        let schema = &self.context.schema;
+        let Some(message) = schema.namespaces_copy() else { return };
+        self.file.keep(&*message).await;
+        let is_kept = message.restoring.is_empty() || self.has_kept(&message.restoring).await;
+        if schema.namespaces_copy().is_some_and(|newest| !Arc::ptr_eq(&newest, &message)) {
+            return;
+        }
+        if is_kept {
             schema.set_restoring(&message.restoring);
         } else {
             // The next heartbeat brings the message again.
             self.version.send_replace(Some(String::new()));
-        }
-    }
-
-    /// Like [`NamespaceTable::replace`], while the catalog that goes with them is missing.
-    pub(super) async fn replace_without_catalog(&self, message: api::Namespaces) {
-        // A restore must not end here before its users have arrived.
-        if !self.is_loading() {
-            self.replace(&without_new_tokens(message, &self.context.schema)).await;
         }
     }
 
@@ -90,7 +112,8 @@ impl NamespaceTable {
         matches!(kept, Ok(Ok(Some(kept))) if kept.restoring == backup)
     }
 
-    fn learn(&self, message: &api::Namespaces) {
+    fn learn(&self, message: api::Namespaces) {
+        let message = Arc::new(message);
         let known = message.namespaces.iter().map(|known| {
             let record = known.namespace.as_ref();
             let namespace = record.and_then(|record| Namespace::from_record(known.id, record));
@@ -108,7 +131,44 @@ impl NamespaceTable {
                 client.unblock(Unblock::Error);
             }
         }
+        if let Some(before) = self.context.schema.namespaces_copy() {
+            self.forget_removed(&before, &message);
+            self.wake_revoked(&before);
+        }
+        self.context.schema.set_namespaces_copy(Arc::clone(&message));
         self.version.send_replace(Some(message.version.clone()));
+    }
+
+    /// Drops what this process holds of removed tenants, so that the next with their IDs sees none.
+    fn forget_removed(&self, before: &api::Namespaces, now: &api::Namespaces) {
+        let services = &self.context.services;
+        let remaining: BTreeSet<u32> = now.namespaces.iter().map(|it| it.id).collect();
+        let tenants = before.namespaces.iter().map(|it| it.id).filter(|id| *id != OPEN_NAMESPACE);
+        for id in tenants.filter(|id| !remaining.contains(id)) {
+            services.admin.denials.reset(id);
+            services.scripts.flush(id);
+        }
+    }
+
+    /// Has the clients of namespaces with another token check their rights, so that a blocked one
+    /// takes nothing.
+    fn wake_revoked(&self, before: &api::Namespaces) {
+        let token_of = |known: &api::KnownNamespace| {
+            let sum = &known.namespace.as_ref()?.token_sha256;
+            TokenSum::try_from(&sum[..]).ok()
+        };
+        let mut tokens: BTreeMap<u32, _> = BTreeMap::from([(OPEN_NAMESPACE, None)]);
+        tokens.extend(before.namespaces.iter().map(|known| (known.id, token_of(known))));
+        tokens.retain(|id, token| self.context.schema.token(*id) != *token);
+        if tokens.is_empty() {
+            return;
+        }
+        for client in self.context.clients.all() {
+            if tokens.contains_key(&client.tenant()) {
+                client.login.request_review();
+                client.wake();
+            }
+        }
     }
 
     /// Waits until the meta servers have sent them to this process.
@@ -137,6 +197,7 @@ fn without_new_tokens(mut message: api::Namespaces, schema: &Schema) -> api::Nam
             record.token_sha256 = TokenSum::default().to_vec().into();
             // The next heartbeat brings the message again.
             message.version.clear();
+            message.catalog_version = schema.namespaces_copy().map_or(0, |it| it.catalog_version);
         }
     }
     message
@@ -155,7 +216,7 @@ mod tests {
             api::KnownNamespace { id, namespace }
         };
         let namespaces = (0..).zip(sums).map(known).collect();
-        api::Namespaces { version: version.into(), namespaces, restoring: String::new() }
+        api::Namespaces { version: version.into(), namespaces, ..Default::default() }
     }
 
     #[test]

@@ -4,15 +4,14 @@ use neokv_encoding::audit::Actor;
 use neokv_encoding::catalog::{Catalog, LEVEL, LIBRARIES};
 use neokv_meta::observe::logging;
 
-use crate::catalog::ChangeError;
-use crate::catalog::fence;
+use crate::catalog::{ChangeError, Until, fence, stale};
 use crate::command::declare::SessionCx;
 use crate::command::{CommandResult, audit};
 use crate::error::CommandError;
 use crate::state::host::Host;
 
 /// Changes the catalog atomically. The command's reply is what `edit` returns, and is sent once the
-/// change is durable and in effect on all live stores.
+/// change is durable and binds every store.
 ///
 /// `edit` gets the newest catalog, and runs again if another store was faster. If it fails, nothing
 /// changes.
@@ -28,13 +27,32 @@ pub(crate) fn change(
 pub(crate) fn audited<T, E>(
     host: &dyn Host,
     actor: Actor,
+    edit: E,
+) -> impl Future<Output = Result<T, ChangeError>> + Send + use<T, E>
+where
+    T: Send + 'static,
+    E: FnMut(&mut Catalog) -> Result<T, CommandError> + Send + 'static,
+{
+    audited_until(host, actor, Until::Binding, edit)
+}
+
+/// As [`audited`], for a change that may not need to bind every store at once.
+pub(crate) fn audited_until<T, E>(
+    host: &dyn Host,
+    actor: Actor,
+    until: Until,
     mut edit: E,
 ) -> impl Future<Output = Result<T, ChangeError>> + Send + use<T, E>
 where
     T: Send + 'static,
     E: FnMut(&mut Catalog) -> Result<T, CommandError> + Send + 'static,
 {
-    let changed = changing(host, move |catalog: &mut Catalog| {
+    // Without a lease, the client may have been admitted by rules that no longer hold.
+    let is_fresh = host.schema().catalog().is_fresh();
+    let changed = changing(host, until, move |catalog: &mut Catalog| {
+        if !is_fresh {
+            return Err(stale());
+        }
         let old = catalog.clone();
         let result = edit(catalog)?;
         // Libraries are exported with the keys, so a change of them is a write too.
@@ -54,9 +72,10 @@ where
     }
 }
 
-/// As [`audited`], for a change that leaves no record.
+/// As [`audited_until`], for a change that leaves no record.
 pub(crate) fn changing<T, E>(
     host: &dyn Host,
+    until: Until,
     edit: E,
 ) -> impl Future<Output = Result<T, ChangeError>> + Send + use<T, E>
 where
@@ -64,5 +83,10 @@ where
     E: FnMut(&mut Catalog) -> Result<T, CommandError> + Send + 'static,
 {
     let (level, copy) = (host.services().level.get(), host.schema().catalog());
-    async move { if level < LEVEL { Err(ChangeError::Level) } else { copy.change(edit).await } }
+    async move {
+        if level < LEVEL {
+            return Err(ChangeError::Level);
+        }
+        copy.change(until, edit).await
+    }
 }

@@ -70,12 +70,20 @@ pub(crate) struct Pipeline {
     /// Reads that have begun; writes came after them.
     waiting: WaitingReads,
     writes: GatheredWrites,
+    /// The store has a lease until then at least. Kept here, so that a command reads no clock.
+    lease_end: Instant,
 }
 
 impl Pipeline {
     pub(crate) fn new(context: Arc<Context>, stream: Stream, client: Arc<Client>) -> Pipeline {
         let exchange = Exchange::new(Link::new(context, stream, client));
-        Pipeline { exchange, waiting: WaitingReads::default(), writes: GatheredWrites::default() }
+        let lease_end = exchange.link.clock;
+        Pipeline {
+            exchange,
+            waiting: WaitingReads::default(),
+            writes: GatheredWrites::default(),
+            lease_end,
+        }
     }
 
     /// Runs every complete command in the input buffer.
@@ -145,13 +153,17 @@ impl Pipeline {
         self.exchange.link.commands += 1;
         self.exchange.session.begin_command();
         self.exchange.link.expects_reply = self.exchange.session.replies == ReplyMode::On;
+        // The clock was read after the command had arrived. The lease comes before the grant,
+        // because a renewal first brings the changes that it covers.
+        let has_lease =
+            self.exchange.link.clock < self.lease_end || Box::pin(self.check_lease()).await;
         if admission::is_outdated(&self.exchange.context, &self.exchange.session) {
             // What waits was sent by the old grant. Without one it would run in the open namespace.
             Box::pin(self.flush_pending()).await?;
             admission::renew_grant(&mut self.exchange.link, &mut self.exchange.session);
         }
         let Exchange { context, session, args, .. } = &mut self.exchange;
-        let resolved = admission::admit(context, session, args);
+        let resolved = admission::admit(context, session, args, has_lease);
         let command = resolved.as_ref().ok().map(|call| call.command);
         match resolved {
             Ok(call) => self.run(call).await?,
@@ -183,6 +195,19 @@ impl Pipeline {
             return Ok(());
         }
         Box::pin(self.wait_for_client()).await
+    }
+
+    /// Whether the store has a lease on its users and tokens.
+    async fn check_lease(&mut self) -> bool {
+        let catalog = self.exchange.context.schema.catalog();
+        catalog.wait_after_pause().await;
+        let now = Instant::now();
+        let left = catalog.lease_left();
+        if left.is_zero() {
+            return false;
+        }
+        self.lease_end = now + left;
+        true
     }
 
     /// Slows down a client whose namespace goes on sending beyond its quota.

@@ -1,7 +1,5 @@
 //! What a client can reach and see: beyond its rules, on a stale store, and as a monitoring tool.
 
-use std::time::Duration;
-
 use neokv_resp::client::Value;
 use neokv_tests::client::Connection;
 use neokv_tests::cluster::PATIENCE;
@@ -81,8 +79,6 @@ fn a_paused_store_runs_nothing_for_a_user_that_was_disabled_meanwhile() {
     check(&mut early, &[("SET k v", "OK")]);
     cluster.pause(store).unwrap();
     check(&mut connect(&cluster, leader), &[("ACL SETUSER default off", "OK")]);
-    // The lease of the catalog is 10 s.
-    std::thread::sleep(Duration::from_secs(11));
     let mut late = [(); 4].map(|()| connect(&cluster, store));
     late.iter_mut().for_each(|client| client.send(&["DEL", "k"]).unwrap());
     cluster.resume(store).unwrap();

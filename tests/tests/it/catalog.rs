@@ -73,7 +73,7 @@ fn users_outlast_the_meta_servers_while_a_majority_of_the_stores_runs() {
     let mut cluster = Scenario::start(1, &PROXY);
     check(&mut connect(&cluster, 0), &[(ADD_USER, "OK"), ("ACL SETUSER bob on >b +@all", "OK")]);
     cluster.kill(2).unwrap();
-    assert_eq!(cluster.reply(0, "ACL DELUSER bob"), "1");
+    check(&mut connect(&cluster, 0), &[("ACL DELUSER bob", "1")]);
     cluster.running_metas().into_iter().for_each(|meta| cluster.kill_meta(meta).unwrap());
     let refusal = cluster.reply(0, "ACL DELUSER ada");
     assert!(refusal.contains("nothing was changed") && refusal.contains("meta"), "{refusal}");
@@ -87,6 +87,20 @@ fn users_outlast_the_meta_servers_while_a_majority_of_the_stores_runs() {
     cluster.restart(1).unwrap();
     until("the stores confirm each other", || cluster.reply(2, LOG_IN) == "OK");
     assert!(cluster.reply(2, "AUTH bob b").starts_with("-WRONGPASS"));
+}
+
+#[test]
+fn the_first_change_on_a_restarted_store_is_acknowledged() {
+    // Below level 9, only the answers of the other stores count.
+    for metas in [&[][..], &["--format-level=8"]] {
+        let mut cluster = Scenario::with_meta(metas, &[]);
+        (0..3).for_each(|store| cluster.kill(store).unwrap());
+        // The first to start fails to reach the others.
+        (0..3).for_each(|store| cluster.restart(store).unwrap());
+        cluster.wait_until_whole().unwrap();
+        cluster.wait_for_heartbeat(0).unwrap();
+        check(&mut connect(&cluster, 0), &[("FT.CREATE books SCHEMA title TEXT", "OK")]);
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@
 //! declaration alone, so a new command is covered without a change here.
 //!
 //! The user `default` is whoever came with `--requirepass`, a token or nothing. Until its rules are
-//! changed it has no [`User`], so its commands are not checked and do not depend on the catalog.
+//! changed it has no [`User`], so its commands are not checked against any rules.
 
 mod category;
 mod log;

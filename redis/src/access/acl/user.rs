@@ -100,7 +100,7 @@ impl User {
         Ok(())
     }
 
-    fn add_password(&mut self, hash: PasswordHash) {
+    pub(crate) fn add_password(&mut self, hash: PasswordHash) {
         self.takes_any_password = false;
         if !self.passwords.contains(&hash) {
             self.passwords.push(hash);

@@ -4,16 +4,26 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use neokv_encoding::catalog::Catalog;
+use neokv_encoding::catalog::{Catalog, USERS};
 
-use super::{Grant, Known, OPEN_NAMESPACE, Proof, Schema};
+use super::{Grant, Known, OPEN_NAMESPACE, Proof, Schema, TokenSum};
 use crate::access::acl::{AT, DEFAULT, User, Users};
 
 /// The record of the user `default`, if it has one, once a stale catalog is fresh again.
 ///
-/// A stale store lets clients in as `default`, so that a cluster without users never depends on the
-/// catalog. Such a login stands only if this record would have allowed it.
+/// A stale store lets clients in as `default`, so that they can ask what is wrong with it. Such a
+/// login stands only if this record would have allowed it.
 pub(super) type Confirmation = OnceLock<Option<User>>;
+
+/// Makes the token of the default namespace a password of its user `default`. That protects the
+/// same keys on a standalone server, which has no tokens.
+pub fn add_default_password(catalog: &mut Catalog, token: TokenSum) {
+    let stored = catalog.get(OPEN_NAMESPACE, USERS, DEFAULT);
+    let stored = stored.map(|record| User::decode(DEFAULT, record));
+    let mut user = stored.unwrap_or_else(|| User::unchanged_default(true));
+    user.add_password(token);
+    catalog.insert(OPEN_NAMESPACE, USERS, DEFAULT, user.encode());
+}
 
 impl Schema {
     /// Replaces the users by those of a catalog that `is_used`. Returns the namespace and id of

@@ -26,8 +26,8 @@ use neokv_meta::observe::logging;
 use neokv_resp::Reply;
 use tracing::Level;
 
-use crate::catalog::ChangeError;
-use crate::command::catalog::audited;
+use crate::catalog::Until;
+use crate::command::catalog::audited_until;
 use crate::command::container::subcommand_help;
 use crate::command::declare::{SessionCx, session, specs};
 use crate::command::{Args, CommandResult, CommandSpec, args, audit};
@@ -137,14 +137,14 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     };
     let has_retention = changes.section(SETTINGS).any(|(name, _)| name == RETENTION);
     let feed = has_retention.then(|| Arc::clone(services.feed()));
-    let changed = audited(cx.host, audit::actor(cx.session), move |catalog| {
+    // No client's rights depend on settings, so a store may learn of them later.
+    let changed = audited_until(cx.host, audit::actor(cx.session), Until::Sent, move |catalog| {
         catalog.merge_from(&changes);
         Ok(())
     });
     cx.session.defer(async move {
         match changed.await {
-            // No lease depends on settings, so a store may learn of them later.
-            Ok(()) | Err(ChangeError::Unconfirmed { .. }) => {
+            Ok(()) => {
                 // So that the client's next write has a record.
                 if let Some(feed) = feed {
                     feed.settle().await;

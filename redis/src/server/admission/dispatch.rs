@@ -17,6 +17,7 @@ use neokv_encoding::slot::slot_of;
 use neokv_resp::Protocol;
 
 use crate::access::schema::LOADING;
+use crate::catalog;
 use crate::command::acl::check::{NOT_FOR_TENANTS, authorize, is_available};
 use crate::command::connection::protected;
 use crate::command::declare::{CommandGroup, Flag, NotFound, Role};
@@ -86,7 +87,11 @@ const UNSUPPORTED: &[(&str, &str)] = &[
 /// # Errors
 /// The reply that refuses it.
 pub fn resolve(session: &mut Session, args: &Args) -> Result<Call, Refusal> {
-    resolve_in(ServerState { level: level::MAX, is_loading: false, host: None }, session, args)
+    resolve_in(
+        ServerState { level: level::MAX, is_loading: false, has_lease: true, host: None },
+        session,
+        args,
+    )
 }
 
 /// What the checks depend on besides the session.
@@ -96,6 +101,8 @@ pub(crate) struct ServerState<'a> {
     pub(crate) level: u32,
     /// Whether a backup is being restored.
     pub(crate) is_loading: bool,
+    /// Whether the store was sure of its users and tokens when the command had arrived.
+    pub(crate) has_lease: bool,
     /// Without it, a user with rules may run nothing.
     pub(crate) host: Option<&'a dyn Host>,
 }
@@ -143,11 +150,7 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
         Ok(found) => found,
         Err(NotFound::Command) => return Err(unlisted(session, args)),
         Err(NotFound::Subcommand { position, container }) => {
-            let word = args.get(1).map(|word| &word[..]).unwrap_or_default();
-            let unknown = || CommandError::unknown_subcommand(container, word).to_string();
-            let text = table::spec_named(container.as_bytes())
-                .unsupported
-                .map_or_else(unknown, Into::into);
+            let text = unknown_subcommand(container, args);
             return Err(Refusal::Error { position: Some(position), text });
         }
     };
@@ -164,6 +167,9 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
     }
     if !is_available(command, session.namespace()) {
         return Err(refuse(format!("NOPERM {NOT_FOR_TENANTS}")));
+    }
+    if !state.has_lease && needs_lease(command, session) {
+        return Err(refuse(catalog::stale().to_string()));
     }
     if let Some(user) = session.user() {
         let host = state.host.ok_or_else(|| refuse(NOAUTH.to_owned()))?;
@@ -215,6 +221,13 @@ fn not_logged_in(state: ServerState<'_>, session: &mut Session) -> String {
     denied.map_or_else(|| NOAUTH.to_owned(), |error| error.to_string())
 }
 
+/// The error for a subcommand that its container lacks.
+fn unknown_subcommand(container: &'static str, args: &Args) -> String {
+    let word = args.get(1).map(|word| &word[..]).unwrap_or_default();
+    let unknown = || CommandError::unknown_subcommand(container, word).to_string();
+    table::spec_named(container.as_bytes()).unsupported.map_or_else(unknown, Into::into)
+}
+
 #[inline]
 fn misuses_feed(state: ServerState<'_>, session: &Session, command: &Command, args: &Args) -> bool {
     command.group == CommandGroup::Stream
@@ -225,6 +238,16 @@ fn misuses_feed(state: ServerState<'_>, session: &Session, command: &Command, ar
 /// EXEC counts, because its commands may have been queued before a restore began.
 pub(crate) fn touches_keys(command: &Command) -> bool {
     !matches!(command.handler, Handler::Session(_)) || command.is(Role::RunsTransaction)
+}
+
+/// Whether a command is refused while the store may have missed a change of its client's rights.
+/// The others let an operator see what is wrong, and a client find another store.
+#[cold]
+pub(super) fn needs_lease(command: &Command, session: &Session) -> bool {
+    const ROLES: [Role; 5] =
+        [Role::Publishes, Role::Subscribes, Role::ShowsTraffic, Role::SendsRdb, Role::ForTenants];
+    let has_rules = session.user().is_some() && !command.has(Flag::NoAuth);
+    has_rules || touches_keys(command) || ROLES.into_iter().any(|role| command.is(role))
 }
 
 /// Makes the next EXEC answer nil: the client may have sent it already, and it must not run

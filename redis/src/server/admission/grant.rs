@@ -4,7 +4,7 @@
 //!
 //! | what | when | if it is no longer allowed |
 //! | --- | --- | --- |
-//! | an idle connection | when its user changes | it is closed, if the user was deleted |
+//! | an idle connection | when its user or token changes | it is closed, if the user was deleted |
 //! | subscriptions, MONITOR, tracking | the same, and before each delivery | it is closed |
 //! | a blocked command | the same, and when it is served | it gets the error |
 //! | a paused command, SYNC | after the pause; for each chunk | it is closed |
@@ -12,9 +12,10 @@
 
 use std::borrow::Cow;
 
-use super::dispatch::NOAUTH;
+use super::dispatch::{NOAUTH, needs_lease};
 use super::quota::charge_replies;
 use crate::access::schema::Grant;
+use crate::catalog;
 use crate::command::acl::check::{self, authorize, may_keep_listening};
 use crate::command::declare::Flag;
 use crate::command::{Args, Command};
@@ -69,10 +70,13 @@ fn current_grant<'s>(context: &Context, session: &'s Session) -> Option<Cow<'s, 
 
 /// Whether the client must get no more messages.
 pub(crate) fn is_revoked(context: &Context, session: &Session) -> bool {
+    if !context.schema.are_users_fresh() {
+        return true;
+    }
     let Some(grant) = current_grant(context, session) else { return true };
     let Some(user) = grant.user.as_deref() else { return false };
     let has_changed = matches!(grant, Cow::Owned(_));
-    !context.schema.are_users_fresh() || has_changed && !may_keep_listening(session, Some(user))
+    has_changed && !may_keep_listening(session, Some(user))
 }
 
 /// Waits until the client has taken enough replies, while later commands may be admitted already.
@@ -104,6 +108,9 @@ pub(crate) fn readmit(
     command: &Command,
     args: &Args,
 ) -> Result<(), CommandError> {
+    if !context.schema.are_users_fresh() && needs_lease(command, session) {
+        return Err(catalog::stale());
+    }
     match current_grant(context, session).as_deref() {
         None if !command.has(Flag::NoAuth) => Err(CommandError::custom(NOAUTH)),
         Some(Grant { user: Some(user), .. }) => {

@@ -30,9 +30,11 @@ pub(crate) fn admit(
     context: &Context,
     session: &mut Session,
     args: &Args,
+    has_lease: bool,
 ) -> Result<Call, Refusal> {
     let (level, is_loading) = (context.store.config().level.get(), context.schema.is_loading());
-    dispatch::resolve_in(ServerState { level, is_loading, host: Some(context) }, session, args)
+    let state = ServerState { level, is_loading, has_lease, host: Some(context) };
+    dispatch::resolve_in(state, session, args)
 }
 
 /// Answers a command that may not run.

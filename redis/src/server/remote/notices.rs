@@ -3,10 +3,13 @@
 use bytes::Bytes;
 use neokv_encoding::catalog::Catalog;
 use neokv_raftstore::Role;
+use prost::Message;
 
 use crate::command::connection::others;
 use crate::peers::notice::Notice;
-use crate::peers::rpc::{Ack, Action, Data, Item, Leaders, Notices, Question, Response, Resync};
+use crate::peers::rpc::{
+    Ack, Action, Data, Item, Leaders, Notices, Question, RenewLease, Renewal, Response, Resync,
+};
 use crate::server::Context;
 use crate::state::services::Services;
 
@@ -27,9 +30,12 @@ pub(super) async fn answer(context: &Context, question: Question) -> Option<Resp
         }
         Question::CatalogAfter(version) => {
             // A store without a catalog must not count towards the sender's majority.
-            let known = catalog.known()?;
+            let known = catalog.vouch()?;
             let bytes = if known.version > version { known.to_bytes() } else { Bytes::new() };
             Response::Data(Data { bytes })
+        }
+        Question::RenewLease(request) => {
+            Response::Data(Data { bytes: renewal(context, request)?.encode_to_vec().into() })
         }
         Question::KillFunctions(namespace) => {
             Response::ack(scripts.kill_kind(namespace, true).is_ok())
@@ -44,6 +50,21 @@ pub(super) async fn answer(context: &Context, question: Question) -> Option<Resp
             let (regions, terms) = led.map(|status| (status.descriptor.id, status.term)).unzip();
             Response::Leaders(Leaders { store: context.store.id(), regions, terms })
         }
+    })
+}
+
+/// What another store lacks to renew its lease. `None` if this one cannot vouch for it.
+fn renewal(context: &Context, request: RenewLease) -> Option<Renewal> {
+    // Changes do not wait for a store that was removed, so it must not keep its lease.
+    if !context.services.peers.knows(request.store) {
+        return None;
+    }
+    let catalog = context.schema.catalog().vouch()?;
+    let namespaces = context.schema.namespaces_copy()?;
+    Some(Renewal {
+        catalog: (catalog.version > request.catalog_version).then(|| catalog.to_bytes()),
+        namespaces: (namespaces.catalog_version > request.namespaces_version)
+            .then(|| namespaces.encode_to_vec().into()),
     })
 }
 

@@ -328,7 +328,7 @@ async fn the_log_cuts_a_long_client_line_between_two_fields() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_with_a_stale_catalog_refuses_users_but_not_tokens() {
+async fn a_store_with_a_stale_catalog_refuses_users_and_tokens() {
     let cluster = proxies(&[1]).await;
     let (context, port) = (cluster.context(2), cluster.port(2));
     context.schema.learn([namespace(1, "shop", "blue")]);
@@ -340,8 +340,11 @@ async fn a_store_with_a_stale_catalog_refuses_users_but_not_tokens() {
     context.open_catalog(Shared, Some(kept));
     subscriber.until_closed().await;
     default.check(&[("GET k", "TRYAGAIN…"), ("AUTH ada@shop any", "TRYAGAIN…")]).await;
-    login(port, "blue").await.check(&[("GET k", "nil")]).await;
+    let mut tenant = login(port, "blue").await;
+    tenant.check(&[("SET k v", "TRYAGAIN…"), ("ACL SETUSER eve", "TRYAGAIN…")]).await;
+    tenant.check(&[("PUBLISH c m", "TRYAGAIN…"), ("PING", "PONG")]).await;
     context.schema.catalog().confirm(tokio::time::Instant::now() + catalog::LEASE * 10);
+    tenant.check(&[("GET k", "nil")]).await;
     default.check(&[("GET k", "nil"), ("AUTH ada@shop any", "OK")]).await;
     cluster.stop().await;
 }

@@ -16,7 +16,7 @@ use prost::Message;
 use tokio::time::{sleep, timeout};
 
 use super::replayer::Failure;
-use crate::catalog::fence;
+use crate::catalog::{Until, fence};
 use crate::command::declare::keys::keys;
 use crate::command::{Handler, catalog, table};
 use crate::keyspace::{View, ViewSource};
@@ -95,7 +95,7 @@ pub(super) async fn set_fence(context: &Context, request: SetFence) -> Result<()
     if is_on {
         check_fence(context)?;
     }
-    let changed = catalog::changing(context, move |catalog| {
+    let changed = catalog::changing(context, Until::Binding, move |catalog| {
         if fence::is_set(catalog, namespace) == is_on {
             return Ok(None);
         }

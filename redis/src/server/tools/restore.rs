@@ -25,6 +25,7 @@ use neokv_resp::Reply;
 
 use super::replayer::{Failure, Replayer};
 use crate::access::schema::OPEN_NAMESPACE;
+use crate::catalog::Until;
 use crate::command::{catalog, table};
 use crate::machine::{LogCommand, RedisMachine, Statement};
 use crate::server::Context;
@@ -106,7 +107,7 @@ pub(super) fn record(
     context: &Context,
     set: impl Fn(&mut Catalog) + Copy + Send + Sync + 'static,
 ) -> Result<(), Failure> {
-    let recording = catalog::changing(context, move |catalog| {
+    let recording = catalog::changing(context, Until::Sent, move |catalog| {
         set(catalog);
         Ok(())
     });

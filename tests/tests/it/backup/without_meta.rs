@@ -9,7 +9,10 @@ const LIBRARY: &str = "#!lua name=shop\nredis.register_function('seven', functio
 
 #[test]
 fn the_stores_alone_give_a_backup_with_namespaces_users_and_libraries() {
-    let (folder, mut source) = (tempfile::tempdir().unwrap(), Scenario::start(3, &ONE_ENDPOINT));
+    let folder = tempfile::tempdir().unwrap();
+    // From level 9 on, the stores would soon agree on the namespaces by themselves.
+    let mut source =
+        Scenario::with_meta(&["--initial-regions=3", "--format-level=8"], &ONE_ENDPOINT);
     let location = path(folder.path(), "backups");
     let known = source.meta().describe().unwrap();
     let address = |store| {

@@ -31,7 +31,9 @@ impl Expected {
             Body::PollWaiters(_) => return forwarded(words::Expected::WaitEnds),
             Body::PollChanges(_) => notices::Expected::Changes,
             Body::Query(Query { question: Some(question) }) => match question {
-                Question::ListClients(_) | Question::CatalogAfter(_) => notices::Expected::Data,
+                Question::ListClients(_) | Question::CatalogAfter(_) | Question::RenewLease(_) => {
+                    notices::Expected::Data
+                }
                 Question::KillClients(_) | Question::UnblockClient(_) => notices::Expected::Count,
                 Question::AdoptCatalog(_) | Question::KillFunctions(_) => notices::Expected::Ack,
                 Question::RunningFunction(_) => notices::Expected::RunningFunction,

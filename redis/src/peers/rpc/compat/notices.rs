@@ -82,6 +82,7 @@ pub(super) fn encode_request(body: Body) -> Option<Bytes> {
             Question::KillFunctions(namespace) => notice("fkill", namespace, &[]),
             Question::RunningFunction(namespace) => notice("fstats", namespace, &[]),
             Question::Leaders(_) => notice("leaders", 0u8, &[]),
+            Question::RenewLease(_) => return None,
         },
         _ => return None,
     };
