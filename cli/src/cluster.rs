@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use neokv_encoding::catalog::Catalog;
+use neokv_encoding::level::BINDING_CHANGES;
 use neokv_inspect::online::Session;
 use neokv_meta::api;
 use neokv_meta::api::change_request::Change;
@@ -20,6 +21,7 @@ use neokv_meta::registry::MetaError;
 use neokv_meta::tso::Timestamp;
 use tokio::runtime::{Builder, Runtime};
 
+use crate::code::Code;
 use crate::error::CliError;
 use crate::guard::WriteToken;
 use crate::input::{self, ClusterSecretParser, SecretFile};
@@ -312,6 +314,19 @@ impl Cluster {
     pub(crate) fn change_step(&self, change: Change, _: &WriteToken) -> Result<(), CliError> {
         let changed = self.call("Change", self.client.change(change));
         changed.map_err(|source| failed(&self.servers, source))
+    }
+
+    /// Waits until every change of a namespace so far binds all stores.
+    pub(crate) fn wait_until_binding(&self, known: &ClusterModel) -> Result<(), CliError> {
+        let Some(cluster) = known.id_from_level(BINDING_CHANGES) else { return Ok(()) };
+        let waiting = self.client.wait_until_binding(cluster, None, Vec::new());
+        self.call("Propagation", waiting).map_err(|why| CliError::Transfer {
+            code: &Code::UNCONFIRMED,
+            what: "the latest change is stored, but may not hold on every store yet",
+            place: self.servers.join(","),
+            why: why.to_string(),
+            hint: "reconnect or restart the servers that neoctl doctor names",
+        })
     }
 
     /// The catalog of the cluster with this id.

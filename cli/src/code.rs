@@ -135,6 +135,10 @@ codes! {
     FEED_STALLED = "NEO-C-0011", NoAnswer, "The change feed is stalled",
         "The feed orders the changes of all Regions, so one without a quorum or with a long script \
          holds it up. neoctl doctor names the Region. It is safe to run the command again.";
+    UNCONFIRMED = "NEO-C-0012", NoAnswer, "Change stored, but not confirmed",
+        "A change of a namespace holds on every store that reaches the meta servers. Those that do \
+         not are enough to serve by themselves, and accept the old token until they reconnect. \
+         namespace put can be repeated, and succeeds once the change holds everywhere.";
     LOCATION = "NEO-B-0001", CannotOpen, "Failed to read or write the backup location",
         "A location is a directory or s3://BUCKET/PREFIX. S3 is configured with the AWS_* \
          environment variables; see docs/backup.md. A backup that was interrupted is not listed, \

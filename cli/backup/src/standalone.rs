@@ -10,6 +10,7 @@ use neokv_engine::permissions::KeepOwner;
 use neokv_engine::staging::Staging;
 use neokv_engine::{Durability, Engine, EngineError, Options};
 use neokv_redis::node::deployment::establish_restored;
+use neokv_redis::schema::{TokenSum, add_default_password};
 use neokv_redis::server::tools::Offline;
 
 use crate::catalog::Backup;
@@ -63,6 +64,12 @@ pub fn restore(
     // A standalone server serves only namespace 0.
     let mut catalog = backup.manifest.catalog.clone().unwrap_or_default();
     catalog.retain_namespaces(|namespace| namespace == 0);
+    let default = manifest.namespaces.iter().find(|it| it.id == 0);
+    let token = default.and_then(|it| it.namespace.as_ref()).map(|it| &it.token_sha256[..]);
+    if let Some(token) = token.filter(|token| !token.is_empty()) {
+        // A hash of another length admits nobody, as in the cluster.
+        add_default_password(&mut catalog, TokenSum::try_from(token).unwrap_or_default());
+    }
     if manifest.level >= LEVEL {
         let actor = Actor { name: caller, ..Actor::default() };
         let detail = format!("backup {}", preflight::name(backup, replay));

@@ -217,7 +217,7 @@ Examples:
     ///
     /// Clients select a namespace by authenticating with its token. A new namespace requires a
     /// token, which is read from --token-file, NEOKV_TOKEN or standard input (hidden on a
-    /// terminal). Only the token's SHA-256 hash is sent and stored.
+    /// terminal). Only the token's SHA-256 hash is sent and stored. What you omit stays as it is.
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop --write
@@ -240,18 +240,21 @@ pub struct PutNamespace {
     /// Namespace id; 0 is the default namespace, for clients without a token
     #[arg(value_name = "ID")]
     pub id: u32,
-    /// Display name
+    /// Name, which a new namespace other than 0 requires
     #[arg(long)]
-    pub name: String,
-    /// Replace the token of an existing namespace [default: keep the current token]
+    pub name: Option<String>,
+    /// Replace the token, or give namespace 0 one [default: keep the current token]
     #[arg(long)]
     pub new_token: bool,
     /// Maximum commands per second; 0 means unlimited
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    pub commands_per_second: u64,
+    #[arg(long, value_name = "N")]
+    pub commands_per_second: Option<u64>,
     /// Maximum bytes per second (10mb, 1GiB), requests and replies combined; 0 means unlimited
-    #[arg(long, value_name = "SIZE", default_value_t = 0, value_parser = parse_size)]
-    pub bytes_per_second: u64,
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub bytes_per_second: Option<u64>,
+    /// Give the new namespace the keys that a removed one with its id has left
+    #[arg(long)]
+    pub reuse_keys: bool,
 }
 
 /// Arguments of `namespace put`.

@@ -181,7 +181,7 @@ fn standalone_notes(manifest: &Manifest, contents: &Contents, dir: &str) -> Vec<
     let mut notes: Vec<String> = named
         .filter_map(|(id, namespace)| match id {
             0 if namespace.token_sha256.is_empty() => None,
-            0 => Some("a token protected namespace 0; start the server with --requirepass".into()),
+            0 => Some("the token of namespace 0 is now a password of the user default".into()),
             _ => Some(format!(
                 "the keys of namespace {id} ({}) were restored, but a standalone server serves \
                  only namespace 0",

@@ -174,7 +174,8 @@ fn examples_on_the_meta_servers() {
             .take()
             .unwrap_or_else(|| Live::begin(&["a", "b", "c", "d"].map(str::to_owned)));
         let is_change = example.ends_with(" -w") || example.ends_with(" --write");
-        live.set_silent(is_change);
+        // A change of a namespace waits for the stores.
+        live.set_silent(is_change && !example.contains(" namespace "));
         compare(
             example,
             run_live(example, &live),

@@ -83,10 +83,11 @@ fn released_struct_literals_still_compile() {
     };
     let _put = args::PutNamespace {
         id: 7,
-        name: "shop".into(),
+        name: Some("shop".into()),
         new_token: false,
-        commands_per_second: 0,
-        bytes_per_second: 0,
+        commands_per_second: None,
+        bytes_per_second: None,
+        reuse_keys: false,
     };
     let args::Command::Get(get) = parse("get greeting --full").unwrap().command else {
         panic!("expected get")
@@ -99,7 +100,7 @@ fn released_struct_literals_still_compile() {
 fn every_size_has_the_same_grammar() {
     let size = |line: &str| match parse(line).unwrap().command {
         args::Command::Meta(Meta::Settings { scheduling, .. }) => scheduling.split_size.unwrap(),
-        args::Command::Namespace(Namespace::Put(put)) => put.bytes_per_second,
+        args::Command::Namespace(Namespace::Put(put)) => put.bytes_per_second.unwrap(),
         args::Command::Bench(bench) => u64::from(bench.size),
         other => panic!("{other:?}"),
     };

@@ -107,7 +107,8 @@ fn released_json_fields_of_meta_servers_still_exist() {
         let begin = || Live::begin(&["a", "b", "c", "d"].map(str::to_owned));
         let live = unchanged.take().unwrap_or_else(begin);
         let is_change = example.ends_with(" -w") || example.ends_with(" --write");
-        live.set_silent(is_change);
+        // A change of a namespace waits for the stores.
+        live.set_silent(is_change && !example.contains(" namespace "));
         fields.read(&run_live(&example, &live).1);
         unchanged = (!is_change).then_some(live);
     }

@@ -35,12 +35,12 @@ impl Cluster {
         succeed(neoctl(&self.meta_addresses(), words)?.args(["--write", "--yes"]))
     }
 
-    /// Creates or renames a namespace. Stores learn of it with their next heartbeat.
+    /// Creates or renames a namespace.
     pub fn put_namespace(&self, id: u32, name: &str, token: &str) -> io::Result<()> {
         self.put_limited_namespace(id, name, token, &[])
     }
 
-    /// Like [`Cluster::put_namespace`], with the options of a quota.
+    /// Like [`Cluster::put_namespace`], with further options, such as those of a quota.
     pub fn put_limited_namespace(
         &self,
         id: u32,

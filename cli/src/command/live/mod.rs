@@ -19,6 +19,7 @@
 //! | `rewind` | clocks of Regions go back |
 //! | `operators` | changes of Regions that are under way |
 //! | `namespaces` | parts of the keyspace that do not see each other |
+//! | `reuse` | a new namespace with the id of a removed one |
 //! | `tso` | a timestamp |
 //! | `findings`, `growth`, `processes` | what `doctor` checks besides the health |
 //! | `health` | whether the servers are ready, and whether one may be restarted |
@@ -35,6 +36,7 @@ mod plan;
 mod processes;
 mod rebuild;
 mod regions;
+mod reuse;
 mod rewind;
 mod servers;
 mod settings;
@@ -274,13 +276,23 @@ pub(crate) fn run_namespace(
         }
         NamespaceAction::Put(put) => {
             let (cluster, known, header) = describe(args, environment)?;
-            let plan = plan::namespace(&known, put);
+            let wanted = namespaces::wanted(&known, &put.put)?;
+            let is_reuse = reuse::was_used(&cluster, &known, put.put.id)?;
+            if is_reuse && !put.put.reuse_keys {
+                // A store that has missed the removal could add keys after the check.
+                cluster.wait_until_binding(&known)?;
+                reuse::check_no_keys(&args.target, &known, put.put.id, environment.now_ms)?;
+            }
+            let plan = plan::namespace(&known, put, &wanted.name);
             let Some(token) = allow(args, &plan, &header, environment)? else {
                 return Ok(Exit::Ok);
             };
-            let (change, changed) = namespaces::put(&known, put, environment)?;
-            namespaces::prepare_reuse((&args.target, &cluster), &known, put.put.id, environment)?;
+            let (change, changed) = namespaces::put(&known, put, wanted, environment)?;
+            if is_reuse {
+                reuse::restart_feed(&args.target, &cluster, &known, put.put.id, environment)?;
+            }
             cluster.change(change, token)?;
+            cluster.wait_until_binding(&known)?;
             print(&changed, Some(&header), &args.output, environment)
         }
         NamespaceAction::Remove { id } => {
@@ -293,6 +305,7 @@ pub(crate) fn run_namespace(
                 return Ok(Exit::Ok);
             };
             cluster.change(Change::RemoveNamespace(*id), token)?;
+            cluster.wait_until_binding(&known)?;
             print(&removed, Some(&header), &args.output, environment)
         }
     }

@@ -2,11 +2,7 @@
 //!
 //! A token never leaves this process: the meta servers and the stores get its SHA-256 sum.
 
-use neokv_backup::feed::Feed;
-use neokv_encoding::journal::Id;
-use neokv_encoding::journal::feed::FeedError;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::level::JOURNAL;
 use neokv_encoding::meta::proto;
 use neokv_encoding::slot::SlotRange;
 use neokv_inspect::key_list::{KeySearch, Step, search_parts};
@@ -17,8 +13,7 @@ use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
 use super::missing;
-use crate::args::PutArgs;
-use crate::cluster::Cluster;
+use crate::args::{self, PutArgs};
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::input::check_variable;
@@ -104,67 +99,50 @@ pub(super) struct Changed {
     has_new_token: bool,
 }
 
+/// The name and the limits after `namespace put`. What is omitted stays as it is.
+pub(super) fn wanted(
+    known: &ClusterModel,
+    put: &args::PutNamespace,
+) -> Result<proto::Namespace, CliError> {
+    let old = known.namespaces.get(&put.id);
+    let name = put.name.clone().or_else(|| Some(old?.name.clone()));
+    let name = name.or_else(|| (put.id == 0).then(|| "default".into())).ok_or_else(|| {
+        let why = format!("namespace {} does not exist, and a new one requires a name", put.id);
+        CliError::usage("the name is missing", why, "add --name NAME, or see neoctl namespace list")
+    })?;
+    let commands_per_second = put.commands_per_second.or(old.map(|it| it.commands_per_second));
+    let bytes_per_second = put.bytes_per_second.or(old.map(|it| it.bytes_per_second));
+    Ok(proto::Namespace {
+        name,
+        // The meta servers keep the token if none is sent.
+        token_sha256: Default::default(),
+        commands_per_second: commands_per_second.unwrap_or(0),
+        bytes_per_second: bytes_per_second.unwrap_or(0),
+    })
+}
+
 /// What to ask of the meta servers for `namespace put`, and the answer if they do it.
 pub(super) fn put(
     known: &ClusterModel,
     asked: &PutArgs,
+    mut namespace: proto::Namespace,
     environment: &mut Environment<'_>,
 ) -> Result<(Change, Changed), CliError> {
-    let put = &asked.put;
-    let exists = known.namespaces.contains_key(&put.id);
-    // Clients are in namespace 0 if they give no token.
-    let needs_token = put.id != 0 && (asked.replaces_token() || !exists);
-    let token_sha256 = match needs_token {
-        true => Sha256::digest(token(asked, environment)?).to_vec(),
-        false => Vec::new(),
-    };
-    let namespace = proto::Namespace {
-        name: put.name.clone(),
-        token_sha256: token_sha256.into(),
-        commands_per_second: put.commands_per_second,
-        bytes_per_second: put.bytes_per_second,
-    };
+    let id = asked.put.id;
+    let exists = known.namespaces.contains_key(&id);
+    // Namespace 0 may get a quota, and stay open to clients without a token.
+    let needs_token = asked.replaces_token() || (!exists && id != 0);
+    if needs_token {
+        namespace.token_sha256 = Sha256::digest(token(asked, environment)?).to_vec().into();
+    } else if (environment.variable)(TOKEN).is_some_and(|token| !token.is_empty()) {
+        environment.note(&format!("{TOKEN} is ignored; add --new-token to set that token"));
+    }
     let changed = Changed {
-        namespace: NamespaceView::new(put.id, &namespace),
+        namespace: NamespaceView::new(id, &namespace),
         change: if exists { "changed" } else { "made" },
         has_new_token: needs_token,
     };
-    let put = PutNamespace { id: put.id, namespace: Some(namespace) };
-    Ok((Change::PutNamespace(put), changed))
-}
-
-/// If an id was another tenant's, lets the change feed of the new one begin exactly now.
-pub(super) fn prepare_reuse(
-    (target, meta): (&Target, &Cluster),
-    known: &ClusterModel,
-    id: u32,
-    environment: &mut Environment<'_>,
-) -> Result<(), CliError> {
-    let is_new = id != 0 && !known.namespaces.contains_key(&id);
-    let Some(cluster) = known.id_from_level(JOURNAL).filter(|_| is_new) else { return Ok(()) };
-    let catalog = meta.catalog(cluster)?;
-    // A removal by release 0.1.4 has left only an audit record.
-    let trail = catalog.trail.as_ref();
-    if catalog.feed_start(id).is_some() || trail.is_some_and(|it| it.has_removal(id)) {
-        environment.note(&format!(
-            "namespace {id} has existed before; its clients will see any keys that were left in it"
-        ));
-    } else if !trail.is_some_and(|it| it.may_have_removal(id)) {
-        return Ok(());
-    }
-    let start = match Feed::open(target).and_then(|mut feed| feed.now(false)) {
-        Ok(Ok(now)) => now,
-        Ok(Err(FeedError::Off)) => Id::OLDEST,
-        _ => {
-            // The start that the meta servers set by time applies.
-            environment.note(&format!(
-                "failed to read the change feed; to hide an earlier tenant's changes, the feed of \
-                 namespace {id} may leave out those of the next 15 seconds"
-            ));
-            return Ok(());
-        }
-    };
-    meta.record(cluster, |catalog| catalog.set_feed_start(id, start))
+    Ok((Change::PutNamespace(PutNamespace { id, namespace: Some(namespace) }), changed))
 }
 
 /// The token: from `--token-file`, else from the environment, else from standard input.
@@ -188,7 +166,7 @@ fn token(asked: &PutArgs, environment: &mut Environment<'_>) -> Result<String, C
     if token.is_empty() {
         return Err(CliError::Usage {
             what: "the token is empty".into(),
-            why: "every namespace except the default (namespace 0) requires a token".into(),
+            why: "a new namespace and --new-token require a token".into(),
             hint: format!("use --token-file, set {TOKEN}, or pass the token on standard input"),
         });
     }
@@ -237,9 +215,7 @@ impl Answer for Changed {
         let change = if self.change == "made" { "created" } else { self.change };
         page.text(&format!("Namespace {id} ({name:?}) was {change}."));
         if self.change == "removed" {
-            page.text(
-                "The namespace's keys are kept, but are inaccessible until its id is used again.",
-            );
+            page.text("Its keys are kept; only namespace put --reuse-keys makes them accessible.");
             return;
         }
         if self.has_new_token {

@@ -78,15 +78,18 @@ pub(super) fn settings(asked: &ChangeSettings) -> Option<Plan> {
     effects.into_iter().flatten().reduce(|one, other| format!("{one}, and {other}")).map(Plan::new)
 }
 
-/// Of `namespace put`.
-pub(super) fn namespace(known: &ClusterModel, asked: &PutArgs) -> Plan {
-    let PutNamespace { id, name, .. } = &asked.put;
+/// Of `namespace put`, which gives the namespace this name.
+pub(super) fn namespace(known: &ClusterModel, asked: &PutArgs, name: &str) -> Plan {
+    let PutNamespace { id, reuse_keys, .. } = &asked.put;
     Plan::new(match known.namespaces.contains_key(id) {
+        false if *reuse_keys => {
+            format!("create namespace {id} ({name:?}) with any keys that are left under its id")
+        }
         false => format!("create namespace {id} ({name:?})"),
         true if asked.replaces_token() => {
-            format!("replace the token, name and limits of namespace {id}")
+            format!("change namespace {id} ({name:?}), and replace its token")
         }
-        true => format!("replace the name and limits of namespace {id}"),
+        true => format!("change namespace {id} ({name:?})"),
     })
 }
 

@@ -106,7 +106,7 @@ fn namespaces_that_clash_are_refused_before_anything_changes() {
     run(&on(&cluster, &format!("backup create {location} {PATIENT}")));
     remove(7);
 
-    cluster.put_namespace(9, "blog", "red").unwrap();
+    cluster.put_limited_namespace(9, "blog", "red", &["--reuse-keys"]).unwrap();
     say(&mut log_in(&cluster, "red"), "FLUSHALL");
     remove(9);
     for (id, name, token, words) in [
