@@ -60,8 +60,8 @@ pub use self::error::NodeError;
 use self::resources::Resources;
 use self::store_config::store_config;
 use crate::access::databases::Order;
+use crate::catalog::CatalogFile;
 use crate::catalog::timestamps::LocalOracle;
-use crate::catalog::{self, CatalogFile};
 use crate::command::info;
 pub use crate::compat::node::*;
 use crate::config::{Config, Settings, Source};
@@ -138,13 +138,7 @@ impl Node {
             return Err(NodeError::ForeignSave { file: engine.dir().join(last_save::FILE) });
         }
         let order = Order::read(engine.dir()).map_err(|error| unreadable(&engine, None, &error))?;
-        let catalog = stands_alone.then(|| catalog::read(engine.dir())).transpose();
-        let mut catalog =
-            catalog.map_err(|error| unreadable(&engine, Some(catalog::FILE), &error))?;
-        if let Some(catalog) = &mut catalog {
-            home::check(engine.dir(), catalog)
-                .map_err(|error| unreadable(&engine, None, &error))?;
-        }
+        let catalog = stands_alone.then(|| home::read_catalog(&engine)).transpose()?;
         // The Raft store starts the groups of the Regions that are there.
         let machine = RedisMachine::new(bounds(config, &resources));
         let machine = Arc::new(machine.packing(settings.pack_limit()));

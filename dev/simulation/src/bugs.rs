@@ -16,27 +16,8 @@ pub struct Bug {
     pub edits: &'static [[&'static str; 3]],
 }
 
-/// A copy of a directory passes for its original. This guard would hide the loss of others.
-const IGNORE_COPIES: [&str; 3] = [
-    "raftstore/src/fence/waiver.rs",
-    "Waiver { is_copy, stores }",
-    "Waiver { is_copy: false, stores }",
-];
-
-/// The first twelve are faults that the product has had.
+/// The first eleven are faults that the product has had.
 pub const BUGS: &[Bug] = &[
-    Bug {
-        name: "meta vouches for what it has not heard",
-        seeds: (100, "restore the copy"),
-        edits: &[
-            IGNORE_COPIES,
-            [
-                "raftstore/src/fence.rs",
-                "awaited.is_empty() || others.all(|store| !awaited.contains(&store))",
-                "true",
-            ],
-        ],
-    },
     Bug {
         name: "a move promotes before it removes",
         seeds: (100, ""),
@@ -144,23 +125,6 @@ pub const BUGS: &[Bug] = &[
                 "records::applied(&engine, region)",
             ],
         ],
-    },
-    Bug {
-        name: "a restored directory passes for the newest",
-        seeds: (100, "restore the copy"),
-        edits: &[
-            IGNORE_COPIES,
-            [
-                "encoding/src/lineage.rs",
-                "later.all(|run| mark.sequence <= run.first_sequence)",
-                "true",
-            ],
-        ],
-    },
-    Bug {
-        name: "meta vouches for a copy",
-        seeds: (400, "restore the copy"),
-        edits: &[IGNORE_COPIES],
     },
     Bug {
         name: "a snapshot's files are not ingested",

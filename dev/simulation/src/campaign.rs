@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use crate::bugs::{self, BUGS};
 use crate::catalog_bugs::CATALOG_BUGS;
+use crate::copy_bugs::COPY_BUGS;
 use crate::feed_bugs::FEED_BUGS;
 use crate::row_bugs::ROW_BUGS;
 use crate::run::Outcome;
@@ -139,7 +140,12 @@ impl Runner {
 /// found.
 pub fn find_bugs(part: &str) -> io::Result<bool> {
     let mut found = Vec::new();
-    let all = BUGS.iter().chain(CATALOG_BUGS).chain(ROW_BUGS).map(|bug| (bug, Mode::Full));
+    let all = BUGS
+        .iter()
+        .chain(CATALOG_BUGS)
+        .chain(COPY_BUGS)
+        .chain(ROW_BUGS)
+        .map(|bug| (bug, Mode::Full));
     let all = all.chain(SPANNING_BUGS.iter().map(|bug| (bug, Mode::Spanning)));
     let all = all.chain(SEARCH_BUGS.iter().map(|bug| (bug, Mode::Search)));
     let all = all.chain(FEED_BUGS.iter().map(|bug| (bug, Mode::Feed)));

@@ -17,7 +17,7 @@
 //! | [`workloads`] | what is sent on the data path, and its checkers |
 //! | [`catalog`] | users and function libraries: their changes, and their checks |
 //! | [`faults`] | how the faults are carried out |
-//! | [`run`], [`bugs`], [`catalog_bugs`], [`feed_bugs`], [`row_bugs`], [`search_bugs`], [`spanning_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
+//! | [`run`], [`bugs`], [`catalog_bugs`], [`copy_bugs`], [`feed_bugs`], [`row_bugs`], [`search_bugs`], [`spanning_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
 //!
 //! # A run
 //!
@@ -122,7 +122,8 @@
 //! `dev/simulation/src/spanning_bugs.rs`. Those of packed collections and of the filters of absent
 //! keys are in `dev/simulation/src/row_bugs.rs`, and those of search indexes in
 //! `dev/simulation/src/search_bugs.rs`. Those of the catalog are in
-//! `dev/simulation/src/catalog_bugs.rs`.
+//! `dev/simulation/src/catalog_bugs.rs`, and those of copied directories in
+//! `dev/simulation/src/copy_bugs.rs`.
 
 #[path = "../../../tests/src/async_client.rs"]
 mod async_client;
@@ -132,6 +133,7 @@ mod catalog;
 mod catalog_bugs;
 mod clients;
 mod clock;
+mod copy_bugs;
 mod cut;
 mod disk;
 mod faults;

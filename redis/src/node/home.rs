@@ -12,9 +12,11 @@ use std::time::UNIX_EPOCH;
 
 use neokv_encoding::catalog::Catalog;
 use neokv_encoding::marker;
+use neokv_engine::Engine;
 use neokv_raftstore::state_file::StateFile;
 use sha2::{Digest, Sha256};
 
+use super::{NodeError, unreadable};
 use crate::catalog;
 use crate::process::identity;
 
@@ -62,8 +64,16 @@ impl Home {
     }
 }
 
-/// Gives the catalog a new history if the directory is not where it last ran. Blocks on disk.
-pub(super) fn check(dir: &Path, catalog: &mut Catalog) -> io::Result<()> {
+/// Reads the catalog of a standalone server, and checks where its directory is. Blocks on disk.
+pub(super) fn read_catalog(engine: &Engine) -> Result<Catalog, NodeError> {
+    let read = catalog::read(engine.dir());
+    let mut catalog = read.map_err(|error| unreadable(engine, Some(catalog::FILE), &error))?;
+    check(engine.dir(), &mut catalog).map_err(|error| unreadable(engine, None, &error))?;
+    Ok(catalog)
+}
+
+/// Gives the catalog a new history if the directory is not where it last ran.
+fn check(dir: &Path, catalog: &mut Catalog) -> io::Result<()> {
     let file = StateFile::new(dir, FILE);
     let home = Home::of(dir)?;
     // A first start, or one after an earlier release, has nothing to compare with.

@@ -171,7 +171,7 @@ mod tests {
             recency(&Namespaces {
                 version: format!("{count}-{revision}"),
                 namespaces,
-                restoring: "".into(),
+                ..Default::default()
             })
         };
         assert!([copy(3, 9), copy(3, 10), copy(2, 10), copy(3, 11)].is_sorted_by(|a, b| a < b));

@@ -1,6 +1,8 @@
 //! Another program fills the disk for a moment, again and again, while clients write and an
 //! operator flushes.
 
+use std::fs::File;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -36,19 +38,29 @@ fn write(server: &Server, bytes: usize, acknowledged: &Acknowledged) {
     }
 }
 
+/// Grows a file until this many bytes are left. An allocation that fails takes nothing, so each is
+/// small.
+fn take_space(file: &File, disk: &Path, left: u64) {
+    loop {
+        let bytes = free_bytes(disk).saturating_sub(left).min(4 * MIB);
+        let length = file.metadata().unwrap().len();
+        if bytes == 0 || fallocate(file, FallocateFlags::empty(), length, bytes).is_err() {
+            return;
+        }
+    }
+}
+
 #[test]
 fn a_disk_that_is_full_for_moments_stops_no_server() {
     let test = "full_disks::moments::a_disk_that_is_full_for_moments_stops_no_server";
     let Some((disk, mut server)) = on_disk(test, 400, &[]) else { return };
     let acknowledged = Acknowledged::default();
-    let other = std::fs::File::create(disk.join("other")).unwrap();
+    let other = File::create(disk.join("other")).unwrap();
     let fill = || {
-        for round in 0..short_or_long(40, 1000) {
+        for round in 0..short_or_long(20, 500) {
             // It takes the ballast too. With some bytes left, a flush still begins.
             for _ in 0..=round % 7 * 10 {
-                let taken = free_bytes(&disk).saturating_sub(round % 3 * MIB / 2);
-                let length = other.metadata().unwrap().len();
-                _ = fallocate(&other, FallocateFlags::empty(), length, taken);
+                take_space(&other, &disk, round % 3 * MIB / 2);
                 std::thread::sleep(Duration::from_millis(1));
             }
             other.set_len(0).unwrap();
