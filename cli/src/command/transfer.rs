@@ -11,7 +11,9 @@ mod source_stores;
 mod users;
 
 use std::io::Write;
+use std::path::Path;
 
+use neokv_encoding::marker;
 use neokv_migrate::error::MigrateError;
 use neokv_migrate::listing::Lister;
 use neokv_migrate::sender::Stores;
@@ -26,6 +28,12 @@ use crate::output::escape;
 use crate::output::header::Header;
 use crate::redis::Credentials;
 use crate::survey::{SourceKind, Survey, Surveyor};
+
+/// Whether a file is the `dump.rdb` of a data directory. A server does not start beside one that it
+/// has not saved itself, and in the image that directory is the current one.
+fn is_where_a_server_saves(file: &Path) -> bool {
+    file.ends_with("dump.rdb") && file.with_file_name(marker::FILE_NAME).is_file()
+}
 
 pub(super) fn run(
     args: &Globals,

@@ -57,6 +57,11 @@ pub(super) fn run(
         let hint = "name a file, or redirect stdout";
         return Err(CliError::usage("stdout is a terminal", "an RDB file is binary", hint));
     }
+    if super::is_where_a_server_saves(file) {
+        let why = "its server would take the file for a backup that was put back, and not start";
+        let hint = "choose another name or directory, or send SAVE";
+        return Err(CliError::usage("refusing to write dump.rdb into a data directory", why, hint));
+    }
     let snapshot = Snapshot::take(&args.target, cut::MAX_PAUSE)?;
     snapshot.warning().into_iter().for_each(|warning| environment.note(warning));
     let Snapshot { cut, feed_id, .. } = snapshot;

@@ -70,6 +70,12 @@ pub(super) fn run(
         }
         None => (job.check(&mut io)?, None),
     };
+    if options.file.as_deref().is_some_and(super::is_where_a_server_saves) {
+        environment.note(
+            "if you put this dump.rdb into the data directory, move it away; otherwise that server \
+             will neither save nor start",
+        );
+    }
     print(&answer(&job, counts), header.as_ref(), &args.output, environment)
 }
 

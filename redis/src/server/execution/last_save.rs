@@ -101,8 +101,14 @@ fn is_put_back(dir: &Path) -> bool {
 
 /// Whether the server may start. Call it before the directory's format level is raised.
 pub(crate) fn allows_start(engine: &Engine) -> bool {
-    if neokv_engine::identity::format_level(engine) >= FIRST_LEVEL && is_put_back(engine.dir()) {
-        return false;
+    if is_put_back(engine.dir()) {
+        if neokv_engine::identity::format_level(engine) >= FIRST_LEVEL {
+            return false;
+        }
+        tracing::warn!(
+            "{FILE} may be from an earlier release, so the next save replaces it; its keys are \
+             not loaded, except by neoctl import"
+        );
     }
     adopt(engine.dir());
     true

@@ -331,6 +331,14 @@ fn a_save_does_not_overwrite_a_file_that_is_put_back() {
 }
 
 #[test]
+fn an_export_leaves_no_file_that_stops_the_start() {
+    let mut server = Server::neokv(&[]).unwrap();
+    let refusal = super::fail(&server, &["export", &saved(&server)], 2);
+    assert!(refusal.contains("choose another name or directory"), "{refusal}");
+    server.restart().unwrap();
+}
+
+#[test]
 fn the_servers_own_file_does_not_stop_the_start() {
     let mut server = Server::neokv(&["--format-level=8"]).unwrap();
     run_all(&mut server.connect().unwrap(), &["SET a 1", "SAVE"]);
