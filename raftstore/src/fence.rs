@@ -293,7 +293,9 @@ impl Fence {
     /// The answer of [`may_vote`](Self::may_vote), without counting as a vote.
     #[inline]
     pub(crate) fn is_confirmed(&self, mut others: impl Iterator<Item = u64>) -> bool {
-        let is_confirmed = if self.is_trusted.load(Ordering::Acquire) && !self.is_copy {
+        // Once all its witnesses have checked a copy, it is a directory like any other.
+        let is_unchecked_copy = self.is_copy && !self.awaited.lock().is_empty();
+        let is_confirmed = if self.is_trusted.load(Ordering::Acquire) && !is_unchecked_copy {
             let awaited = self.awaited.lock();
             awaited.is_empty() || others.all(|store| !awaited.contains(&store))
         } else {

@@ -88,7 +88,13 @@ fn check(dir: &Path, catalog: &mut Catalog) -> io::Result<()> {
             "the data directory was copied or moved, so its backups begin history {history:08x}"
         );
     }
-    if last.as_ref() == Some(&home) { Ok(()) } else { file.write(&home) }
+    // A full disk must not keep the server from starting. The next start tries again.
+    if last.as_ref() != Some(&home)
+        && let Err(error) = file.write(&home)
+    {
+        tracing::warn!(%error, "failed to record where the data directory is");
+    }
+    Ok(())
 }
 
 #[cfg(test)]
