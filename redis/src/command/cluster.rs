@@ -114,7 +114,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Cluster;
                 "Return this node's 40-character ID.",
                 help: &["MYID", "    Returns this node's 40-character ID."];
             "cluster|myshardid", 2, session!(my_id), [Stale], "7.2.0", "O(1)",
-                "Return this node's ID, because every node is the master of its own shards.",
+                "Return this node's ID, because the slots of a node can be in several shards.",
                 help: &["MYSHARDID", "    Returns the same as MYID."];
             "cluster|nodes", 2, session!(nodes), [Stale], "3.0.0", "O(N) for N nodes",
                 "List all nodes, one per line, with the slots each one leads.",
