@@ -48,7 +48,7 @@
 //! | [`double`] | scores, in keys and in values |
 //! | [`v1`] | the older format of strings |
 //! | `side` | what a collection stores besides its elements |
-//! | `rank` | the rank index of a sorted set |
+//! | `rank` | the rank index of a collection |
 //! | `field_expiry` | when the fields of a hash expire |
 //! | [`key`] | keys of every family, made to sort |
 //! | [`chunk`] | where the bytes of a long string are |

@@ -26,9 +26,7 @@ use bytes::Bytes;
 
 pub use self::check::{IndexRows, check};
 use crate::error::DecodeError;
-use crate::family::Family;
 use crate::layout::{self, Field, Reader, Result, Trace};
-use crate::metadata::KeyType;
 
 /// Bytes of a separator that are stored in its node. Long members thus never make a node large.
 pub const INLINE_BYTES: usize = 48;
@@ -51,11 +49,6 @@ const LENGTH: &Field =
 const SEPARATOR: &Field =
     &Field::new("separator", "where the entry starts; empty in the first entry of a node");
 const OVERFLOW: &Field = &Field::new("overflow", "id of the row with the rest of the separator");
-
-/// The family whose rows the index of this type counts. Their keys end in the positions.
-pub fn counted_family(kind: KeyType) -> Family {
-    if kind == KeyType::Zset { Family::ZsetScore } else { Family::Subkey }
-}
 
 /// The error for an index that contradicts itself or its set.
 pub const fn corrupt(why: &'static str) -> DecodeError {

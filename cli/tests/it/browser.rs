@@ -31,9 +31,14 @@ fn a_playground_is_explained_split_and_loses_its_quorum_with_chromium() {
     let reserved = Playground::temporary().unwrap();
     let (data, address) = (reserved.target().dir, reserved.address(1));
     let (dir, port) = (data.ancestors().nth(2).unwrap(), address.rsplit(':').next().unwrap());
-    let mut web = Web::start(neoctl(dir, &format!("playground --port {port}")));
+    // Without a secret, the cluster would take no token.
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&secret, "open sesame").unwrap();
+    let secret = format!("--cluster-secret-file={}", secret.path().display());
+    let mut web = Web::start(neoctl(dir, &format!("{secret} playground --port {port}")));
     let meta = format!("--meta=127.0.0.1:{}", port.parse::<u16>().unwrap() + 200);
     let mut put = Command::new(env!("CARGO_BIN_EXE_neoctl"));
+    put.arg(&secret);
     put.args([&meta, "-w", "namespace", "put", "1", "--name=<b>shop", "--commands-per-second=500"]);
     let put = put.env("NEOKV_TOKEN", "the-token-of-the-shop").output().unwrap();
     assert!(put.status.success(), "{}", String::from_utf8_lossy(&put.stderr));

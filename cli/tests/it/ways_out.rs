@@ -154,7 +154,8 @@ fn a_token_never_leads_to_the_open_namespace() {
 
     // An empty file is what a power loss leaves of one that was not synced.
     real.0.process("meta-1").unwrap().kill();
-    real.kill(1);
+    // The other stores would tell it the namespaces too.
+    (1..=3).for_each(|store| real.kill(store));
     let store = real.0.process("store-1").unwrap();
     std::fs::write(store.data().join("namespaces"), "").unwrap();
     let (options, dir) = (store.options_mut().clone(), store.data());

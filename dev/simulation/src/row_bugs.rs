@@ -1,4 +1,5 @@
-//! The seeded bugs of packed collections, of rank indexes, and of the row cache's filters of absent keys.
+//! The seeded bugs of packed collections, of rank indexes, and
+//! of the row cache's filters of absent keys.
 
 use crate::bugs::Bug;
 

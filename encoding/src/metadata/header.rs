@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::{KeyType, LIST_MIDDLE};
+use crate::family::Family;
 use crate::field_expiry::{Deadlines, Summary};
 use crate::stream::Id;
 
@@ -110,6 +111,11 @@ impl Header {
     #[inline]
     pub fn has_rank_index(&self) -> bool {
         self.is_ranked
+    }
+
+    /// The family whose rows a rank index counts. Their keys end in the members' positions.
+    pub fn ranked_family(&self) -> Family {
+        if self.kind == KeyType::Zset { Family::ZsetScore } else { Family::Subkey }
     }
 
     /// The same header with or without a rank index. Only hashes, sets and sorted sets can have

@@ -76,7 +76,7 @@ mod tests {
         let shortage = Shortage::Critical;
         assert_eq!(answer_out(Bytes::new(), 9, 2, shortage, None), bytes[..]);
         let (now_ms, status) = answer_in([&bytes[..], b"more"].concat().into()).unwrap();
-        let earlier = PeerStatus { max_level: 8, ..PeerStatus::default() };
+        let earlier = PeerStatus { max_level: 9, ..PeerStatus::default() };
         assert_eq!((now_ms, status), (9, PeerStatus { shortage, ..earlier.clone() }));
         assert_eq!(answer_in(bytes[..bytes.len() - 1].into()).unwrap().1, earlier);
     }

@@ -82,6 +82,7 @@ const DIFFERENCES: &[(&str, &[&str], &str)] = &[
     ("replconf", &["doc_flags"], "it is for redis-cli, and not internal to replication"),
     ("sort", &["key specifications"], "the key after STORE is found, because it is routed"),
     ("hrandfield", &["complexity"], SEEKS),
+    ("randomkey", &["complexity"], "keys are counted per slot, so one slot is scanned"),
     ("spop", &["complexity"], SEEKS),
     ("srandmember", &["complexity"], SEEKS),
     ("lindex", &["complexity"], INDEXED),

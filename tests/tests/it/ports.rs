@@ -197,6 +197,7 @@ fn a_server_with_a_user_or_a_token_needs_a_cluster_secret() {
         });
         assert_refused(exited, BYPASSED);
         let _meta = cluster.meta(SECRET).unwrap();
+        let _store = cluster.store(SECRET).unwrap();
         let (exit, said) = cluster.put_namespace(SECRET);
         assert_eq!(exit, 0, "{said}");
     }

@@ -19,7 +19,7 @@ pub(super) fn check(
     user: &UserKey,
     record: &Header,
 ) -> Result<u64, Box<dyn Error>> {
-    let family = rank::counted_family(record.kind);
+    let family = record.ranked_family();
     let version = record.version;
     let prefix = user.subkey_prefix(version);
     let mut members = source.cursor(family, KeyRange::prefix(&prefix), Direction::Forward)?;

@@ -10,10 +10,10 @@
 
 use bytes::Bytes;
 use neokv_encoding::DecodeError;
+use neokv_encoding::double;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::prefix_end;
 use neokv_encoding::metadata::PackedScan;
-use neokv_encoding::{double, rank};
 use neokv_engine::{Cursor, Direction, KeyRange};
 
 use super::{OpenKey, View};
@@ -136,7 +136,7 @@ impl<'a> Subkeys<'a> {
         start: &[u8],
         end: Option<&[u8]>,
     ) -> Result<Subkeys<'a>, CommandError> {
-        let family = rank::counted_family(c.meta.kind);
+        let family = c.meta.ranked_family();
         let rows = Rows::stored(view, (family, c), (Some(start), end), Direction::Forward)?;
         Ok(Subkeys { rows, filter: None })
     }

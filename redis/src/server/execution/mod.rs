@@ -9,7 +9,7 @@
 //! | [`libraries`] | FUNCTION LOAD and the other changes of function libraries |
 //! | [`local`], [`swap`] | commands about the connection or the process |
 //! | [`messages`] | a client's messages, sent and received |
-//! | [`scan`], [`scan_cursors`], [`flush`], [`info`], [`random_key`] | commands over all Regions |
+//! | [`scan`], [`scan_cursors`], [`flush`], [`info`] | commands over all Regions |
 //! | [`replicated`], [`sync`] | WAIT; SYNC, for `redis-cli --rdb` |
 //! | [`save`], [`last_save`], [`doctor`] | SAVE and BGSAVE; MEMORY DOCTOR |
 //! | [`indexer`] | building the rank indexes that queries need |
@@ -25,7 +25,6 @@ pub(crate) mod last_save;
 pub(crate) mod libraries;
 pub(crate) mod local;
 pub(crate) mod messages;
-mod random_key;
 pub mod reads;
 pub(crate) mod replicated;
 pub(crate) mod round;

@@ -20,6 +20,7 @@
 //! replies become one. Each part sees its own Region at one instant, as in a cluster of Redis. Only
 //! KEYS sees all at the same one, wherever requests may span Regions.
 
+mod random_key;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -31,7 +32,6 @@ use neokv_resp::Reply;
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
-use super::random_key;
 use super::scan_cursors::confine;
 use super::state::ReadState;
 use crate::command::declare::{Merge, ReadHandler, ReadMode, Role};
@@ -91,7 +91,7 @@ impl Task for Attempts<'_, '_> {
                 Box::pin(reader.list_keys(regions, merge)).await?
             }
             Routed::Every(regions, merge) if reader.request.call.command.is(Role::DrawsKey) => {
-                Box::pin(random_key::draw(reader, regions, merge)).await?
+                Box::pin(reader.draw_key(regions, merge)).await?
             }
             Routed::Every(regions, merge) => reader.read_every(regions, merge).await?,
             Routed::Spanning => Box::pin(reader.read_spanning()).await?,
@@ -211,7 +211,7 @@ impl Reader<'_> {
     }
 
     /// Reads several Regions: on the blocking pool, or where they are led.
-    pub(super) async fn read_every(
+    async fn read_every(
         &mut self,
         regions: Vec<Destination>,
         merge: Merge,

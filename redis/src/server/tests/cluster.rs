@@ -89,7 +89,8 @@ async fn commands_without_keys_cover_the_slots_that_a_node_leads() {
         let role = if node == 3 { "slave" } else { "master" };
         assert!(client.text("INFO replication").await.contains(&format!("role:{role}")));
         assert!(client.ask("ROLE").await.contains(role));
-        assert!(client.text("CLUSTER NODES").await.contains(&format!("myself,{role}")));
+        let nodes = client.text("CLUSTER NODES").await;
+        assert!(nodes.contains(&format!("10.0.0.{node}:6379@0 {role} ")), "{nodes}");
     }
     let mut idle = cluster.client(3).await;
     for line in ["FLUSHALL nonsense", "SCAN 0 COUNT"] {

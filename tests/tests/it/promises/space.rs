@@ -112,8 +112,7 @@ fn a_little_of_a_big_key_costs_a_little() {
         let all = blocks(&mut c, line);
         assert!(all > 600, "{line}: {all} blocks");
     }
-    // A random choice walks until it meets an element whose chance is fair, so its cost varies: the
-    // least of five tells.
+    // The first random draws scan, and start the build of an index. With it, every draw is cheap.
     for (line, most) in [
         ("SPOP set", 150),
         ("SPOP set 2", 400),
@@ -122,8 +121,7 @@ fn a_little_of_a_big_key_costs_a_little() {
         ("HRANDFIELD hash", 150),
         ("HRANDFIELD hash 2 WITHVALUES", 400),
     ] {
-        let some = (0..5).map(|_| blocks(&mut c, line)).min().unwrap();
-        assert!(some <= most, "{line}: {some} blocks");
+        until(&format!("a cheap {line}"), || (0..20).all(|_| blocks(&mut c, line) <= most));
     }
     for line in [
         "SISMEMBER set ONE",
