@@ -164,6 +164,21 @@ fn after_a_short_outage_of_meta_only_a_copy_waits_for_its_witnesses() {
     assert!(!votes_with_store_1(), "writing the file again does not make it an original");
 }
 
+#[test]
+fn hard_links_are_a_copy_and_a_renamed_directory_is_not() {
+    let folder = tempfile::tempdir().unwrap();
+    let [original, linked, renamed] = ["a", "b", "c"].map(|name| folder.path().join(name));
+    drop(start(&original, false));
+    std::fs::create_dir(&linked).unwrap();
+    std::fs::hard_link(original.join(FILE), linked.join(FILE)).unwrap();
+    std::fs::rename(&original, &renamed).unwrap();
+    let is_copy = |dir: &Path| waiver::read(&StateFile::new(dir, FILE)).is_copy;
+    // Only birth times show it, and not every file system records them.
+    let birth = |dir: &Path| dir.metadata().unwrap().created().ok();
+    assert_eq!(is_copy(&linked), birth(&linked) != birth(&renamed));
+    assert!(!is_copy(&renamed));
+}
+
 /// A run of store 1, whose directory has at least one write.
 fn start_witness(dir: &Path) -> Arc<Fence> {
     let (engine, fence) = start(dir, false);

@@ -1,8 +1,9 @@
 //! Whether a directory is a copy, and the witnesses that only a copy has to wait for.
 //!
-//! The lineage file holds its own inode and birth time, which no copy of the file has. Whatever is
-//! unknown waives nothing: on a file system without birth times, or under a release that does not
-//! read these fields, a store waits for every witness that the file names.
+//! The lineage file holds its own inode and birth time, which no copy of the file has, and the
+//! birth time of its directory, which no hard link elsewhere has. Whatever is unknown waives
+//! nothing: on a file system without birth times, or under a release that does not read these
+//! fields, a store waits for every witness that the file names.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
@@ -37,12 +38,25 @@ struct Stored {
     birth_ns: u64,
     #[prost(bool, tag = "2003")]
     is_copy: bool,
+    #[prost(fixed64, tag = "2004")]
+    directory_birth_ns: u64,
 }
 
 /// The birth time of a file; 0 if its file system records none.
 fn birth_ns(file: &Metadata) -> u64 {
     let birth = file.created().ok().and_then(|birth| birth.duration_since(UNIX_EPOCH).ok());
     birth.and_then(|birth| u64::try_from(birth.as_nanos()).ok()).unwrap_or(0)
+}
+
+/// The birth time of the directory that holds a file; 0 if it is unknown.
+fn directory_birth_ns(file: &StateFile) -> u64 {
+    let directory = file.path().parent().and_then(|path| path.metadata().ok());
+    directory.as_ref().map_or(0, birth_ns)
+}
+
+/// Whether two birth times are both known, and differ.
+fn births_differ(stored_ns: u64, found_ns: u64) -> bool {
+    stored_ns != 0 && found_ns != 0 && stored_ns != found_ns
 }
 
 /// Compares a lineage file with what it says about itself.
@@ -52,8 +66,10 @@ pub(super) fn read(file: &StateFile) -> Waiver {
         return Waiver::default();
     };
     let has_births = stored.birth_ns != 0 && birth_ns(&found) != 0;
-    let is_younger = has_births && stored.birth_ns != birth_ns(&found);
-    let is_copy = stored.is_copy || stored.inode != found.ino() || is_younger;
+    let is_copy = stored.is_copy
+        || stored.inode != found.ino()
+        || births_differ(stored.birth_ns, birth_ns(&found))
+        || births_differ(stored.directory_birth_ns, directory_birth_ns(file));
     let stores = stored.stores.into_iter().filter(|_| has_births && !is_copy).collect();
     Waiver { is_copy, stores }
 }
@@ -66,6 +82,7 @@ pub(super) fn write(file: &StateFile, lineage: &LineageFile, waiver: &Waiver) ->
             inode: metadata.ino(),
             birth_ns: birth_ns(metadata),
             is_copy: waiver.is_copy,
+            directory_birth_ns: directory_birth_ns(file),
         };
         [lineage.encode_to_vec(), stored.encode_to_vec()].concat()
     })
