@@ -107,7 +107,7 @@ struct Quorums {
     /// A majority of these renews its leases without the meta servers.
     members: BTreeSet<u64>,
     /// The voters of each Region. Stores that were cut off before others joined count fewer
-    /// members, and may take themselves for a majority. They must at least be unable to commit.
+    /// members, and may take themselves for a majority. So they also need that of a Region.
     voters: BTreeSet<BTreeSet<u64>>,
 }
 

@@ -11,7 +11,11 @@ pub const CATALOG_BUGS: &[Bug] = &[
     Bug {
         name: "a catalog lease is renewed without a majority",
         seeds: (200, ""),
-        edits: &[["redis/src/cluster/catalog.rs", "confirmed > voters.len() / 2", "true"]],
+        edits: &[[
+            "redis/src/cluster/catalog.rs",
+            "is_majority(&confirmed, &voters) && can_commit(&confirmed, &routes)",
+            "true",
+        ]],
     },
     Bug {
         name: "a catalog change does not wait for leases",

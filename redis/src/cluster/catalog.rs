@@ -19,6 +19,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use neokv_encoding::catalog::{Catalog, FILE, LEVEL};
 use neokv_encoding::level::BINDING_CHANGES;
+use neokv_encoding::raft::PeerRole;
 use neokv_meta::api;
 use neokv_meta::client::Client;
 use neokv_meta::registry::MetaError;
@@ -319,15 +320,16 @@ impl CatalogFollower {
         let mut answers = self.context.services.peers.answers(question.into(), others);
         let has_copies =
             self.copy.known().is_some() && self.context.schema.namespaces_copy().is_some();
-        let mut confirmed = usize::from(has_copies && voters.contains(&here));
+        let mut confirmed = BTreeSet::from_iter(has_copies.then_some(here));
         loop {
             // At once, because a store that hangs would use up much of the lease.
-            if confirmed > voters.len() / 2 {
+            if is_majority(&confirmed, &voters) && can_commit(&confirmed, &routes) {
                 self.copy.confirm(asked);
             }
             let Some((store, answer)) = answers.next().await else { break };
-            let is_adopted = self.adopt(&answer, is_binding).await.is_some();
-            confirmed += usize::from(is_adopted && voters.contains(&store));
+            if self.adopt(&answer, is_binding).await.is_some() {
+                confirmed.insert(store);
+            }
         }
         if self.copy.known().is_some() {
             let _logged = timeout(RETRY_INTERVAL, self.copy.cache()).await;
@@ -356,6 +358,22 @@ impl CatalogFollower {
     }
 }
 
+fn is_majority(stores: &BTreeSet<u64>, of: &BTreeSet<u64>) -> bool {
+    stores.intersection(of).count() > of.len() / 2
+}
+
+/// Whether these stores have most voters of some Region.
+///
+/// Stores that were cut off before others joined count too few stores, and may take themselves for
+/// a majority. But a change also waits for half of each Region's voters, and those cannot be
+/// replaced without their own majority.
+fn can_commit(stores: &BTreeSet<u64>, routes: &Routes) -> bool {
+    routes.regions.values().any(|route| {
+        let voters = route.descriptor.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
+        is_majority(stores, &voters.map(|peer| peer.store).collect())
+    })
+}
+
 /// The stores of the routes, except those that are down and whose replicas were all replaced.
 /// Otherwise stores that died long ago would keep the living from being a majority.
 fn without_replaced(routes: &Routes) -> BTreeSet<u64> {
@@ -367,27 +385,35 @@ fn without_replaced(routes: &Routes) -> BTreeSet<u64> {
 
 #[cfg(test)]
 mod tests {
-    use neokv_encoding::raft::{Peer, PeerRole};
+    use neokv_encoding::raft::Peer;
     use neokv_encoding::region::{Descriptor, Epoch, RegionState};
     use neokv_encoding::slot::SlotRange;
 
     use super::*;
 
-    #[test]
-    fn a_dead_store_counts_only_while_it_has_a_replica() {
-        let region = Descriptor {
-            id: 1,
-            slots: SlotRange::ALL,
-            epoch: Epoch { version: 1, conf_ver: 1 },
-            peers: (1..=3).map(|id| Peer { id, store: id, role: PeerRole::Voter }).collect(),
-            state: RegionState::Normal,
-        };
+    /// Five stores, of which 3 and 4 are down, and a Region on the first three.
+    fn routes() -> Routes {
+        let peers = (1..=3).map(|id| Peer { id, store: id, role: PeerRole::Voter }).collect();
+        let epoch = Epoch { version: 1, conf_ver: 1 };
+        let state = RegionState::Normal;
+        let region = Descriptor { id: 1, slots: SlotRange::ALL, epoch, peers, state };
         let store = |id| api::StoreAddress { id, is_up: id != 3 && id != 4, ..Default::default() };
         let routes = api::Routes {
             regions: vec![api::Route { descriptor: region.encode().into(), leader: 1 }],
             stores: (1..=5).map(store).collect(),
             ..Default::default()
         };
-        assert_eq!(without_replaced(&Routes::read(&routes).unwrap()), [1, 2, 3, 5].into());
+        Routes::read(&routes).unwrap()
+    }
+
+    #[test]
+    fn a_dead_store_counts_only_while_it_has_a_replica() {
+        assert_eq!(without_replaced(&routes()), [1, 2, 3, 5].into());
+    }
+
+    #[test]
+    fn a_majority_of_stores_renews_no_lease_without_the_majority_of_a_region() {
+        assert!(!can_commit(&[3, 4, 5].into(), &routes()));
+        assert!(can_commit(&[2, 3, 5].into(), &routes()));
     }
 }
