@@ -102,16 +102,30 @@ fn is_put_back(dir: &Path) -> bool {
 /// Whether the server may start. Call it before the directory's format level is raised.
 pub(crate) fn allows_start(engine: &Engine) -> bool {
     if is_put_back(engine.dir()) {
-        if neokv_engine::identity::format_level(engine) >= FIRST_LEVEL {
+        // An earlier release may have saved it, and that must not stop an upgrade.
+        let may_be_own = neokv_engine::identity::format_level(engine) < FIRST_LEVEL;
+        if !may_be_own || keep(engine.dir()).is_err() {
             return false;
         }
-        tracing::warn!(
-            "{FILE} may be from an earlier release, so the next save replaces it; its keys are \
-             not loaded, except by neoctl import"
-        );
     }
     adopt(engine.dir());
     true
+}
+
+/// Gives the file a second name, so that it outlives the next save.
+fn keep(dir: &Path) -> io::Result<()> {
+    let file = dir.join(FILE);
+    let kept = format!("dump-{}.rdb", file.metadata()?.ino());
+    match std::fs::hard_link(&file, dir.join(&kept)) {
+        // The name has the inode, so an earlier start has kept this very file.
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        linked => linked?,
+    }
+    tracing::warn!(
+        "{FILE} was saved by an earlier release or put there, and is not loaded; it is kept as \
+         {kept}, which you may delete or load with neoctl import"
+    );
+    Ok(())
 }
 
 /// Fails if a save would overwrite anything but the previous one.

@@ -339,6 +339,19 @@ fn an_export_leaves_no_file_that_stops_the_start() {
 }
 
 #[test]
+fn a_file_that_an_upgrade_finds_outlives_the_next_save() {
+    let redis = redis_with(&[], &[&["SET a 1"]]);
+    let mut server = Server::neokv(&["--format-level=8"]).unwrap();
+    server.terminate().unwrap();
+    fs::copy(saved(&redis), saved(&server)).unwrap();
+    server.set_arguments(&[]);
+    server.restart().unwrap();
+    run_all(&mut server.connect().unwrap(), &["SAVE"]);
+    let kept = rdb_files(&server).into_iter().find(|name| name != "dump.rdb").expect("it is kept");
+    assert_eq!(fs::read(server.data().join(kept)).unwrap(), fs::read(saved(&redis)).unwrap());
+}
+
+#[test]
 fn the_servers_own_file_does_not_stop_the_start() {
     let mut server = Server::neokv(&["--format-level=8"]).unwrap();
     run_all(&mut server.connect().unwrap(), &["SET a 1", "SAVE"]);
