@@ -31,8 +31,8 @@ pub const ROW_BUGS: &[Bug] = &[
         seeds: (400, "model"),
         edits: &[[
             "redis/commands/src/keyspace/tx/indexes.rs",
-            "(true, false) => self.count_row(c, Edit::Removed(subkey))?,",
-            "",
+            "self.count_row(c, Edit::Removed(subkey))?",
+            "()",
         ]],
     },
     Bug {
