@@ -408,7 +408,9 @@ async fn requests_and_replies_may_exceed_the_default_limit_of_grpc() {
 
     let api::JoinReply { cluster, store, .. } = client.join(join("a")).await.unwrap();
     let heartbeat = api::HeartbeatRequest { cluster, store, ..Default::default() };
-    let news = client.heartbeat(heartbeat).await.unwrap().namespaces.unwrap();
+    // A client repeats a call whose reply it cannot take.
+    let reply = tokio::time::timeout(Duration::from_secs(120), client.heartbeat(heartbeat)).await;
+    let news = reply.expect("the reply is never taken").unwrap().namespaces.unwrap();
     assert_eq!(news.namespaces.len(), COUNT as usize);
     assert_eq!(client.describe().await.unwrap().namespaces.len(), COUNT as usize);
     meta.stop().await;

@@ -3,12 +3,12 @@
 
 use neokv_resp::inline::split_args;
 use neokv_tests::client::Connection;
-use neokv_tests::cluster::{Cluster, Options};
+use neokv_tests::cluster::{Cluster, Options, PATIENCE};
 use neokv_tests::migration::Tool;
 use neokv_tests::process::{Server, built_binary};
 
 use crate::backup::{path, run};
-use crate::support::{ask, check, info, number, show, until};
+use crate::support::{ask, certificates, check, info, number, show, until};
 
 /// Writes of every kind, each of which may take effect twice.
 const WRITES: &[&str] = &[
@@ -160,4 +160,84 @@ fn a_store_of_the_default_cluster_that_leads_nothing_is_a_replica() {
             ("RANDOMKEY", r#""book:1""#),
         ],
     );
+}
+
+/// A cluster whose stores have only the options that turn a feature on.
+fn cluster_with(store_arguments: &[&str]) -> Cluster {
+    let store_arguments = store_arguments.iter().map(ToString::to_string).collect();
+    let cluster = Cluster::start(Options { store_arguments, ..Options::default() }).unwrap();
+    cluster.wait_until_whole().unwrap();
+    cluster
+}
+
+fn connect(cluster: &Cluster, store: usize) -> Connection {
+    Connection::open_at(cluster.address(store).unwrap(), PATIENCE).unwrap()
+}
+
+#[test]
+fn a_cluster_of_proxies_serves_everything_through_a_failover_and_names_its_master() {
+    let mut cluster = cluster_with(&["--proxy", "--cluster-mode=no"]);
+    let leader = cluster.busiest().unwrap();
+    let client = &mut connect(&cluster, (leader + 1) % 3);
+    for line in WRITES {
+        let reply = ask(client, line);
+        assert!(!reply.starts_with('-'), "{line}: {reply}");
+    }
+    let names_the_leader = |cluster: &Cluster, client: &mut Connection| {
+        let port = cluster.address(cluster.busiest().unwrap()).unwrap().port();
+        ask(client, "SENTINEL get-master-addr-by-name mymaster").contains(&format!("\"{port}\""))
+    };
+    until("Sentinel names the leader", || names_the_leader(&cluster, client));
+    cluster.kill(leader).unwrap();
+    check_reads(|line| ask(client, line));
+    until("Sentinel names the new leader", || names_the_leader(&cluster, client));
+}
+
+#[test]
+fn a_cluster_keeps_its_tenants_apart() {
+    let cluster = cluster_with(&[]);
+    cluster.put_namespace(7, "shop", "blue").unwrap();
+    let mut shop = connect(&cluster, cluster.busiest().unwrap());
+    check(&mut shop, &[("AUTH blue", "OK"), ("SET card secret", "OK"), ("DBSIZE", "1")]);
+    let mut other = connect(&cluster, cluster.busiest().unwrap());
+    check(&mut other, &[("GET card", "nil"), ("FLUSHALL", "OK")]);
+    check(&mut shop, &[("GET card", "\"secret\"")]);
+}
+
+#[test]
+fn a_server_serves_redis_cli_over_tls() {
+    let folder = tempfile::tempdir().unwrap();
+    let files = certificates(folder.path(), None);
+    let [ca, cert, key] = [&files.authority, &files.certificate, &files.key].map(|it| it.display());
+    let tls = format!("--redis-tls-port=0 --redis-tls-cert={cert} --redis-tls-key={key}");
+    let server = Server::neokv(&Vec::from_iter(tls.split(' '))).unwrap();
+    let client = &mut server.connect().unwrap();
+    let port = ask(client, "CONFIG GET tls-port").replace(|it: char| !it.is_ascii_digit(), "");
+    let mut cli = std::process::Command::new("redis-cli");
+    let words = format!("-e -h 127.0.0.1 -p {port} --tls --cacert {ca} SET greeting hello");
+    let output = cli.args(words.split(' ')).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    check(client, &[("GET greeting", "\"hello\"")]);
+}
+
+/// It writes over a gibibyte, so only `make test-long` runs it.
+mod real_timers {
+    use super::*;
+
+    #[test]
+    fn a_cluster_splits_as_it_grows() {
+        const KEYS: usize = 1400;
+        let cluster = cluster_with(&[]);
+        let mut client = cluster.client();
+        let mut random = fastrand::Rng::with_seed(1);
+        let value: String = (0..1_000_000).map(|_| random.alphanumeric()).collect();
+        for key in 0..KEYS {
+            client.insist(&["SET", &format!("key{key}"), &value]).unwrap();
+        }
+        cluster.wait_until("a split", || Ok(cluster.regions()?.len() > 1)).unwrap();
+        for key in 0..KEYS {
+            let length = client.insist(&["STRLEN", &format!("key{key}")]).unwrap();
+            assert_eq!(show(&length), "1000000");
+        }
+    }
 }
