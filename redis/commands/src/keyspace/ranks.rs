@@ -157,7 +157,8 @@ impl<'a> RankIndex<'a> {
         if !self.is_built(&run) {
             return Ok(None);
         }
-        let (offset, whole) = (rank - run.before, |it| whole(self.view, self.owner, it));
+        let offset = rank - run.before;
+        let whole = |it| whole(self.view, self.owner, it);
         let (start, end, skip) = match direction {
             Direction::Forward => (whole(&run.start)?, span.end.clone(), offset),
             Direction::Reverse => {

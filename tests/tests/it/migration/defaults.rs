@@ -49,7 +49,8 @@ fn cut_over(command: &mut Command, mut follower: Tool) {
 fn move_in_and_back(program: &Path) {
     let source = Server::stock(program, &[]).unwrap();
     let server = Server::neokv(&[]).unwrap();
-    let (theirs, ours) = (&mut source.connect().unwrap(), &mut server.connect().unwrap());
+    let theirs = &mut source.connect().unwrap();
+    let ours = &mut server.connect().unwrap();
     fill(&source);
     let from = format!("--from={}", url(&source));
     succeed(&server, &["import", &from, "--preflight"]);
@@ -90,7 +91,8 @@ fn data_moves_in_and_back_with_valkey() {
 fn a_source_is_followed_with_redis_6() {
     let source = Server::stock(&installed("redis6"), &[]).unwrap();
     let server = Server::neokv(&[]).unwrap();
-    let (theirs, ours) = (&mut source.connect().unwrap(), &mut server.connect().unwrap());
+    let theirs = &mut source.connect().unwrap();
+    let ours = &mut server.connect().unwrap();
     fill(&source);
     let import = ["import", "--from", &url(&source), "--follow", "-w"];
     let _follower = following(&mut neoctl(&server, &import));
@@ -104,7 +106,8 @@ fn a_server_its_snapshot_and_its_log_are_imported() {
     let theirs = &mut source.connect().unwrap();
     fill(&source);
     run_all(theirs, &["SAVE"]);
-    let (file, from) = (saved(&source), format!("--from={}", url(&source)));
+    let file = saved(&source);
+    let from = format!("--from={}", url(&source));
     let log = source.data().join("appendonlydir").display().to_string();
     for words in [&[file.as_str()][..], &[&from], &[&from, "--scan"], &[&log]] {
         let server = Server::neokv(&[]).unwrap();

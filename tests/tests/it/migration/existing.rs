@@ -10,7 +10,8 @@ fn keys_are_replaced_only_on_request() {
     let redis = redis_with(&[], &[&["MSET a new b new"], DATABASE_3]);
     let server = Server::neokv(&[]).unwrap();
     let client = &mut server.connect().unwrap();
-    let (file, from) = (saved(&redis), format!("--from={}", url(&redis)));
+    let file = saved(&redis);
+    let from = format!("--from={}", url(&redis));
     for source in [&[file.as_str()][..], &[&from], &[&from, "--scan"], &["-"]] {
         let exit_code = |more: &[&str]| {
             let mut import = neoctl(&server, &[&["import", "-w"], source, more].concat());
@@ -50,7 +51,8 @@ fn libraries_are_replaced_only_on_request() {
     let server = Server::neokv(&[]).unwrap();
     let client = &mut server.connect().unwrap();
     run_all(client, &[&LIBRARY.replace("'f'", "'old'")]);
-    let (file, from) = (saved(&redis), format!("--from={}", url(&redis)));
+    let file = saved(&redis);
+    let from = format!("--from={}", url(&redis));
     let log = redis.data().join("appendonlydir").display().to_string();
     for source in [&[file.as_str()][..], &[&from], &[&log], &[&from, "--follow"]] {
         let said = fail(&server, &[&["import", "-w"], source].concat(), 4);

@@ -37,8 +37,10 @@ fn the_users_of_an_acl_file_have_the_rights_that_they_had_in_redis() {
     let [file, invalid] = ["users.acl", "invalid.acl"].map(|name| dir.path().join(name));
     std::fs::write(&file, "").unwrap();
     std::fs::write(&invalid, "user first on\nuser second <sesame\n").unwrap();
-    let (file, invalid) = (file.to_str().unwrap(), invalid.to_str().unwrap());
-    let (redis, server) = (Server::redis(&["--aclfile", file]).unwrap(), neokv(&[]));
+    let file = file.to_str().unwrap();
+    let invalid = invalid.to_str().unwrap();
+    let redis = Server::redis(&["--aclfile", file]).unwrap();
+    let server = neokv(&[]);
     let (mut theirs, mut ours) = (redis.connect().unwrap(), server.connect().unwrap());
     run_all(&mut theirs, &[USERS, &["ACL SAVE"]].concat());
     let error = fail(&server, &["import-users", invalid, "-w"], 2);
@@ -66,11 +68,13 @@ fn the_users_of_an_acl_file_have_the_rights_that_they_had_in_redis() {
 
 #[test]
 fn a_file_is_read_as_editors_save_it() {
-    let (file, server) = (tempfile::NamedTempFile::new().unwrap(), neokv(&[]));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let server = neokv(&[]);
     let import = ["import-users", file.path().to_str().unwrap(), "-w"];
     let text = "\u{feff}# The shop.\r\n\u{feff}user ada on >sésame\r\n";
     let utf16 = |bytes: fn(u16) -> [u8; 2]| Vec::from_iter(text.encode_utf16().flat_map(bytes));
-    let (little, big) = (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
+    let little = utf16(u16::to_le_bytes);
+    let big = utf16(u16::to_be_bytes);
     for bytes in [text.as_bytes(), text.replace('\n', "").as_bytes(), &little, &big] {
         std::fs::write(&file, bytes).unwrap();
         succeed(&server, &import);
@@ -83,7 +87,8 @@ fn a_file_is_read_as_editors_save_it() {
 
 #[test]
 fn users_are_replaced_only_on_request() {
-    let (file, server) = (tempfile::NamedTempFile::new().unwrap(), Server::neokv(&[]).unwrap());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let server = Server::neokv(&[]).unwrap();
     let import = ["import-users", file.path().to_str().unwrap(), "-w"];
     let logs_in =
         |login: &str| ask(&mut server.connect().unwrap(), &format!("AUTH {login}")) == "OK";
@@ -102,7 +107,8 @@ fn users_are_replaced_only_on_request() {
 
 #[test]
 fn the_open_default_user_of_a_file_does_not_remove_a_password() {
-    let (file, server) = (tempfile::NamedTempFile::new().unwrap(), Server::neokv(&[]).unwrap());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let server = Server::neokv(&[]).unwrap();
     run_all(&mut server.connect().unwrap(), &["ACL SETUSER default >sesame"]);
     std::fs::write(&file, "user default on nopass ~* &* +@all\n").unwrap();
     let mut import = neoctl(&server, &["import-users", file.path().to_str().unwrap(), "-w"]);

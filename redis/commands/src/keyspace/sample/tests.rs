@@ -169,7 +169,8 @@ fn distinct_elements_are_distinct_and_all_if_asked() {
     for (size, level) in sizes.flat_map(|size| [(size, level::SEARCH), (size, level::MAX)]) {
         let members: BTreeSet<String> = scattered(size).collect();
         let bench = filled(members.iter().cloned());
-        let (view, set) = (bench.view().at_level(level), set(&bench));
+        let view = bench.view().at_level(level);
+        let set = set(&bench);
         for count in [0, 1, 2, 3, 15, 16, 40, size / 2, size - 1, size, size + 1, u64::MAX] {
             let chosen = pick_distinct(&view, &set, count, &mut SplitMix64::new(count)).unwrap();
             assert_eq!(chosen.len() as u64, count.min(size), "{count} of {size}");
@@ -187,7 +188,8 @@ fn distinct_elements_are_distinct_and_all_if_asked() {
 fn repeated_elements_come_in_the_order_of_the_draws() {
     for (size, level) in [(3, level::MAX), (2000, level::SEARCH), (2000, level::MAX)] {
         let bench = filled(scattered(size));
-        let (view, set) = (bench.view().at_level(level), set(&bench));
+        let view = bench.view().at_level(level);
+        let set = set(&bench);
         for count in [0, 1, 10, 5000] {
             let drawn = pick_repeated(&view, &set, count, &mut SplitMix64::new(8)).unwrap();
             assert_eq!(drawn.len() as u64, count);
@@ -203,7 +205,8 @@ fn repeated_elements_come_in_the_order_of_the_draws() {
 #[test]
 fn repetition_is_bounded() {
     let bench = filled(["x".repeat(1 << 20)].into_iter());
-    let (view, set) = (bench.view(), set(&bench));
+    let view = bench.view();
+    let set = set(&bench);
     let draw =
         |count| pick_repeated(&view, &set, count, &mut SplitMix64::new(9)).map(|drawn| drawn.len());
     assert_eq!(draw(512).unwrap(), 512);
@@ -215,7 +218,8 @@ fn repetition_is_bounded() {
 #[test]
 fn an_empty_collection_yields_nothing() {
     let bench = filled(["a".to_string()].into_iter());
-    let (view, set) = (bench.view(), set(&bench));
+    let view = bench.view();
+    let set = set(&bench);
     let other = view.user_key(&Bytes::from_static(b"other"));
     // A header that promises rows which are not there is a fault of the store, and still no reason
     // to spin or panic.
@@ -246,14 +250,16 @@ fn choices_for_a_seed_never_change() {
         let mut random = SplitMix64::new(42);
         let mut choices = Vec::new();
         for (bench, count) in [(&few, 3), (&many, 4)] {
-            let (view, set) = (bench.view().at_level(level), set(bench));
+            let view = bench.view().at_level(level);
+            let set = set(bench);
             let singles = (0..3).map(|_| pick_one(&view, &set, &mut random).unwrap().unwrap());
             choices.push(names(singles.collect()).join(" "));
             choices.push(names(pick_distinct(&view, &set, count, &mut random).unwrap()).join(" "));
         }
         choices
     };
-    let (small, large) = (["m76 m22 m33", "m55 m6 m79"], ["m78 m565 m289", "m230 m329 m372 m527"]);
+    let small = ["m76 m22 m33", "m55 m6 m79"];
+    let large = ["m78 m565 m289", "m230 m329 m372 m527"];
     assert_eq!(choices(level::BASE), [small, large].concat());
     let large = ["m730 m675 m698", "m243 m327 m672 m919"];
     assert_eq!(choices(level::SHORT_RUNS), [small, large].concat());
