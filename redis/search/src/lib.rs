@@ -28,6 +28,7 @@
 //! | `search` | the arguments of FT.SEARCH and FT.AGGREGATE |
 //! | `run` | matching, scoring and ranking |
 //! | `reply` | merging the parts into a reply |
+//! | `info` | the reply to FT.INFO |
 //!
 //! # Invariants
 //!
@@ -42,6 +43,7 @@ mod error;
 mod extract;
 mod geo;
 mod index;
+mod info;
 mod keys;
 mod limits;
 mod part;

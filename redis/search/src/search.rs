@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use frostem::Stemmer;
 
 use crate::aggregate::Pipeline;
-use crate::definition::{Definition, Flag, Type, language};
+use crate::definition::{Definition, Flag, Type};
 use crate::error::{Result, invalid, shown, unsupported};
 use crate::limits::MAX_RESULTS;
 use crate::part::{Cell, Hit};
@@ -279,49 +278,5 @@ impl Search {
             (None, _) => Ordering::Equal,
         };
         order.then_with(|| left.key.cmp(&right.key))
-    }
-}
-
-impl Options {
-    /// Takes an option that concerns the query. Returns false if this is none.
-    fn take(
-        &mut self,
-        option: &str,
-        words: &mut Words<'_>,
-        definition: &Definition,
-    ) -> Result<bool> {
-        match option {
-            "DIALECT" => match words.number(option)? {
-                dialect @ 1..=4 => self.dialect = dialect,
-                _ => return invalid("DIALECT must be 1 to 4"),
-            },
-            "PARAMS" => {
-                let (pairs, []) = words.counted(option)?.0.as_chunks() else {
-                    return invalid("PARAMS needs pairs of a name and a value");
-                };
-                self.parameters.extend(pairs.iter().map(|[name, it]| (name.clone(), it.clone())));
-            }
-            "VERBATIM" => self.stemmer = None,
-            "LANGUAGE" => {
-                let stemmer = Stemmer::new(language(words)?);
-                self.stemmer = self.stemmer.and(Some(stemmer));
-            }
-            "NOSTOPWORDS" => self.keeps_stop_words = true,
-            "SLOP" => self.slop = usize::try_from(words.number::<i64>(option)?).ok(),
-            "INORDER" => self.in_order = true,
-            "INFIELDS" => {
-                let (mut names, mut listed) = (words.counted(option)?, Vec::new());
-                while !names.is_empty() {
-                    let name = names.text(option)?.trim_start_matches('@');
-                    let Some(field) = definition.field(name) else {
-                        return invalid(format!("INFIELDS: unknown field {}", shown(name)));
-                    };
-                    listed.push(field.number);
-                }
-                self.text_fields.retain(|number| listed.is_empty() || listed.contains(number));
-            }
-            _ => return Ok(false),
-        }
-        Ok(true)
     }
 }

@@ -2,6 +2,7 @@
 
 mod atoms;
 mod near;
+mod options;
 mod parser;
 mod scanner;
 
