@@ -102,9 +102,12 @@ fn is_put_back(dir: &Path) -> bool {
 /// Whether the server may start. Call it before the directory's format level is raised.
 pub(crate) fn allows_start(engine: &Engine) -> bool {
     if is_put_back(engine.dir()) {
+        if neokv_engine::identity::format_level(engine) >= FIRST_LEVEL {
+            return false;
+        }
         // An earlier release may have saved it, and that must not stop an upgrade.
-        let may_be_own = neokv_engine::identity::format_level(engine) < FIRST_LEVEL;
-        if !may_be_own || keep(engine.dir()).is_err() {
+        if let Err(error) = set_aside(engine.dir()) {
+            tracing::error!(%error, "failed to rename {FILE}");
             return false;
         }
     }
@@ -112,18 +115,15 @@ pub(crate) fn allows_start(engine: &Engine) -> bool {
     true
 }
 
-/// Gives the file a second name, so that it outlives the next save.
-fn keep(dir: &Path) -> io::Result<()> {
+/// Renames the file, so that it outlives the next save.
+fn set_aside(dir: &Path) -> io::Result<()> {
     let file = dir.join(FILE);
-    let kept = format!("dump-{}.rdb", file.metadata()?.ino());
-    match std::fs::hard_link(&file, dir.join(&kept)) {
-        // The name has the inode, so an earlier start has kept this very file.
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-        linked => linked?,
-    }
+    // No other file has this inode, so none has this name.
+    let kept = format!("{FILE}.{}", file.metadata()?.ino());
+    std::fs::rename(&file, dir.join(&kept))?;
     tracing::warn!(
-        "{FILE} was saved by an earlier release or put there, and is not loaded; it is kept as \
-         {kept}, which you may delete or load with neoctl import"
+        "{FILE} was saved by an earlier release or put there, and is not loaded; it is now {kept}, \
+         which you may delete or load with neoctl import"
     );
     Ok(())
 }
