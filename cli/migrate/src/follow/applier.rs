@@ -192,9 +192,6 @@ impl<'a> Applier<'a> {
 
     /// Takes a command of a source that has no offsets.
     pub(crate) fn push(&mut self, words: Vec<Bytes>) -> Result<(), MigrateError> {
-        if let Some(note) = self.emptied_json.assumption(&words) {
-            self.journal.note(note.to_owned());
-        }
         // The offset counts commands, MULTI included.
         let queued = self.transaction.as_ref().map_or(0, |it| it.commands.len() as u64 + 1);
         self.push_at(words, self.mark.offset + queued + 1)

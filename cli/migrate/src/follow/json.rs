@@ -27,25 +27,14 @@ impl EmptiedJson {
         }
     }
 
-    /// Of the module that comes with this major version of Redis. That of Redis 6 may do either.
+    /// Of an append-only file that this major version of Redis has begun.
     pub(crate) fn of_redis(major: Option<u8>) -> EmptiedJson {
         match major {
-            Some(7) => EmptiedJson::Kept,
             // Unreleased builds are 255.
             Some(8..=254) => EmptiedJson::Deleted,
+            // Redis 7 keeps such documents, but Redis 8 may have appended to its file.
             _ => EmptiedJson::Unknown,
         }
-    }
-
-    /// The note for a command of an append-only file whose result may rest on [`Self::of_redis`].
-    pub(super) fn assumption(self, words: &[Bytes]) -> Option<&'static str> {
-        let [name, _, _] = words else { return None };
-        let is = |it: &str| name.eq_ignore_ascii_case(it.as_bytes());
-        // Redis 8 may have appended to the file of Redis 7, but not the reverse.
-        (self == EmptiedJson::Kept && (is("JSON.DEL") || is("JSON.FORGET"))).then_some(
-            "keeping the documents that JSON.DEL empties, because Redis 7 began this file; if \
-             Redis 8 has appended to it, run BGREWRITEAOF there and import again with --full-copy",
-        )
     }
 
     /// The words of a command, with the option that makes the target do the same.

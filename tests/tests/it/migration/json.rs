@@ -75,25 +75,22 @@ fn replicated_json_commands_are_applied() {
 const EMPTYING: &[&str] =
     &[r#"JSON.MSET k $ {"a":1} j $ [1]"#, "JSON.DEL k $.a", "JSON.FORGET j [0]"];
 
-fn check_emptied(source: Server, expected: (&str, &str)) -> String {
-    let (dir, target) = (append_only_file(Some(source), EMPTYING), neokv(&[]));
-    let (_, notes) = succeed(&target, &["import", &file_in(&dir), "-w"]);
-    check(&mut target.connect().unwrap(), &[expected]);
-    notes
-}
-
 #[test]
-fn emptied_documents_of_redis_7_stay() {
+fn a_file_of_redis_7_does_not_settle_what_becomes_of_emptied_documents() {
     let source = Server::redis(&["--appendonly", "yes"]).unwrap();
-    let notes = check_emptied(source, ("JSON.MGET k j .", r#"["{}" "[]"]"#));
-    assert!(notes.contains("Redis 7 began this file"), "{notes}");
+    let dir = append_only_file(Some(source), EMPTYING);
+    let said = fail(&neokv(&[]), &["import", &file_in(&dir), "-w"], 3);
+    assert!(said.contains("BGREWRITEAOF"), "{said}");
 }
 
 #[test]
 fn emptied_documents_go_with_redis_8() {
     let program = std::env::home_dir().unwrap().join(".cache/neokv/redis8/bin/redis-server");
     let source = Server::valkey_at(&program, &["--appendonly", "yes"]).unwrap();
-    check_emptied(source, ("EXISTS k j", "0"));
+    let dir = append_only_file(Some(source), EMPTYING);
+    let target = neokv(&[]);
+    succeed(&target, &["import", &file_in(&dir), "-w"]);
+    check(&mut target.connect().unwrap(), &[("EXISTS k j", "0")]);
 }
 
 #[test]
