@@ -22,6 +22,7 @@
 pub mod fence;
 pub(crate) mod functions;
 pub(crate) mod indexes;
+mod suspend;
 pub(crate) mod timestamps;
 
 use std::io;
@@ -40,6 +41,7 @@ use neokv_raftstore::state_file::StateFile;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use self::suspend::Suspends;
 use crate::error::CommandError;
 
 /// How long a change waits for other changes, on this node and on others.
@@ -148,6 +150,7 @@ pub(crate) struct CatalogCopy {
     state: Mutex<State>,
     /// The end of the lease, in milliseconds after [`Source::opened`].
     lease_end_ms: AtomicU64,
+    suspends: Suspends,
     /// Held during a change, so that the changes of one node do not conflict with each other.
     turn: tokio::sync::Mutex<()>,
 }
@@ -160,6 +163,8 @@ struct State {
     was_fresh: bool,
     /// When the process started, or last found that it had been paused beyond its lease.
     resumed: Option<Instant>,
+    /// When it last found that the machine had been suspended.
+    woken: Option<Instant>,
     /// When it last helped another store to renew a lease. An earlier run may have, until its end.
     vouched: Option<Instant>,
 }
@@ -186,8 +191,10 @@ impl CatalogCopy {
             is_known: kept.is_some(),
             was_fresh: opened.is_none(),
             resumed: opened,
+            woken: None,
             vouched: opened,
         };
+        self.suspends.note(suspend::total_ms());
         self.current.store(Arc::new(kept.unwrap_or_default()));
         let source = Source { keeper: Box::new(keeper), apply: Box::new(apply), opened };
         (self.source.get_or_init(|| source).apply)(&self.current());
@@ -232,6 +239,10 @@ impl CatalogCopy {
 
     /// How long the copy stays fresh without another confirmation.
     pub(crate) fn lease_left(&self) -> Duration {
+        // First, because the end is reset before a suspend is noted.
+        if self.lease_end().is_some() && self.suspends.has_grown(suspend::total_ms()) {
+            return Duration::ZERO;
+        }
         self.lease_end().map_or(LEASE, |end| end.saturating_duration_since(Instant::now()))
     }
 
@@ -259,7 +270,11 @@ impl CatalogCopy {
         let mut state = self.state.lock();
         // Clients may have logged in since the lease ended, even if `apply` never saw that end.
         let had_ended = !self.is_fresh();
-        if let Some(opened) = self.source.get().and_then(|source| source.opened) {
+        self.end_after_suspend(&mut state, suspend::total_ms());
+        // An answer from before a suspend is older than the clock says.
+        if let Some(opened) = self.source.get().and_then(|source| source.opened)
+            && state.woken.is_none_or(|woken| asked >= woken)
+        {
             let end = (asked + LEASE).saturating_duration_since(opened).as_millis();
             self.lease_end_ms.fetch_max(end.try_into().unwrap_or(u64::MAX), Ordering::Release);
         }
@@ -268,7 +283,19 @@ impl CatalogCopy {
 
     /// Puts the end of the lease into effect, if it has ended.
     pub(crate) fn check_lease(&self) {
-        self.apply(&mut self.state.lock(), false);
+        let mut state = self.state.lock();
+        self.end_after_suspend(&mut state, suspend::total_ms());
+        self.apply(&mut state, false);
+    }
+
+    /// Ends the lease if the machine was suspended since the last call.
+    fn end_after_suspend(&self, state: &mut State, total_ms: u64) {
+        if self.suspends.has_grown(total_ms) {
+            self.lease_end_ms.store(0, Ordering::Release);
+            self.suspends.note(total_ms);
+            state.woken = Some(Instant::now());
+            state.resumed = state.woken;
+        }
     }
 
     fn apply(&self, state: &mut State, is_forced: bool) {
@@ -384,5 +411,37 @@ impl Keeper for CatalogFile {
             let new = Arc::new(new);
             save(self.0.clone(), Arc::clone(&new)).await.map(|()| Some(new))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Shared;
+
+    impl Keeper for Shared {
+        fn replace(&self, _: Catalog) -> Kept<'_, Option<Arc<Catalog>>> {
+            Box::pin(async { Ok(None) })
+        }
+
+        fn is_shared(&self) -> bool {
+            true
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_suspend_ends_the_lease_and_voids_the_answers_from_before() {
+        let copy = CatalogCopy::default();
+        copy.open(Shared, None, |_| {});
+        let before = Instant::now();
+        copy.confirm(before);
+        assert!(copy.is_fresh());
+        tokio::time::advance(Duration::from_millis(1)).await;
+        copy.end_after_suspend(&mut copy.state.lock(), suspend::total_ms() + 60_000);
+        copy.confirm(before);
+        assert!(!copy.is_fresh());
+        copy.confirm(Instant::now());
+        assert!(copy.is_fresh());
     }
 }

@@ -198,6 +198,11 @@ impl Schema {
         Arc::clone(&self.catalog)
     }
 
+    /// [`CatalogCopy::lease_left`], without touching a reference count that all threads share.
+    pub(crate) fn lease_left(&self) -> std::time::Duration {
+        self.catalog.lease_left()
+    }
+
     /// The message that the namespaces were learned from; `None` before there is one.
     pub(crate) fn namespaces_copy(&self) -> Option<Arc<api::Namespaces>> {
         self.namespaces_copy.load_full()

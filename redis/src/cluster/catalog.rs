@@ -365,8 +365,7 @@ fn is_majority(stores: &BTreeSet<u64>, of: &BTreeSet<u64>) -> bool {
 /// Whether these stores have most voters of some Region.
 ///
 /// Stores that were cut off before others joined count too few stores, and may take themselves for
-/// a majority. But a change also waits for half of each Region's voters, and those cannot be
-/// replaced without their own majority.
+/// a majority. But a change also waits for half of each Region's voters.
 fn can_commit(stores: &BTreeSet<u64>, routes: &Routes) -> bool {
     routes.regions.values().any(|route| {
         let voters = route.descriptor.peers.iter().filter(|peer| peer.role == PeerRole::Voter);

@@ -90,6 +90,9 @@ impl Pipeline {
     pub(crate) async fn run_batch(&mut self) -> Result<(), CloseReason> {
         self.exchange.link.begin_work().await;
         self.exchange.link.clock = Instant::now();
+        // Anew for each batch, because a suspend ends the lease without moving that clock.
+        let lease_left = self.exchange.context.schema.lease_left();
+        self.lease_end = self.exchange.link.clock + lease_left;
         while !self.exchange.session.closing {
             let Exchange { link, args, .. } = &mut self.exchange;
             if link.client.is_killed() {
