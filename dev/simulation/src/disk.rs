@@ -26,11 +26,27 @@ pub fn synced(mut file: &File) {
 }
 
 /// As [`image`], but the result is the same disk and not a copy. A server tells the two apart by
-/// the inode of its lineage file, which it never changes in place.
+/// its lineage file, which it never changes in place, and by the directory itself. So both move.
 pub fn crash(from: &Path, to: &Path, loses_power: bool) -> io::Result<()> {
-    image(from, to, loses_power)?;
-    let [old, new] = [from, to].map(|dir| dir.join(lineage::FILE_NAME));
-    if old.exists() { fs::rename(old, new) } else { Ok(()) }
+    let copy = to.with_extension("image");
+    image(from, &copy, loses_power)?;
+    let lineage = from.join(lineage::FILE_NAME);
+    if lineage.exists() {
+        fs::rename(lineage, copy.join(lineage::FILE_NAME))?;
+    }
+    fs::rename(from, to)?;
+    // The old process still writes to its files while it is dropped.
+    fs::create_dir(from)?;
+    move_entries(to, from)?;
+    move_entries(&copy, to)?;
+    fs::remove_dir(copy)
+}
+
+fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()? {
+        fs::rename(entry.path(), to.join(entry.file_name()))?;
+    }
+    Ok(())
 }
 
 /// Copies a directory as a crash would leave it.
