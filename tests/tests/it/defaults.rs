@@ -212,7 +212,7 @@ fn a_server_serves_redis_cli_over_tls() {
     let tls = format!("--redis-tls-port=0 --redis-tls-cert={cert} --redis-tls-key={key}");
     let server = Server::neokv(&Vec::from_iter(tls.split(' '))).unwrap();
     let client = &mut server.connect().unwrap();
-    let port = ask(client, "CONFIG GET tls-port").replace(|it: char| !it.is_ascii_digit(), "");
+    let port = server.tls_port().unwrap();
     let mut cli = std::process::Command::new("redis-cli");
     let words = format!("-e -h 127.0.0.1 -p {port} --tls --cacert {ca} SET greeting hello");
     let output = cli.args(words.split(' ')).output().unwrap();

@@ -207,8 +207,9 @@ fn a_blocked_client_ends_with_its_token() {
     let cluster = Scenario::start(1, &PROXY);
     cluster.put_namespace(7, "shop", "blue").unwrap();
     let mut client = log_in(&cluster, 0, "blue");
-    client.send(&["BLPOP", "jobs", "60"]).unwrap();
+    client.send(&["BLPOP", "jobs", "0"]).unwrap();
     until("the client blocks", || cluster.says(0, "INFO clients", "blocked_clients:1"));
     set_token(&cluster, 7, "shop", "red");
+    until("the wait ends", || cluster.says(0, "INFO clients", "blocked_clients:0"));
     assert_eq!(client.receive().map_or(NOAUTH.into(), |reply| show(&reply)), NOAUTH);
 }
