@@ -151,6 +151,9 @@ pub const UNIFORM_DRAWS: u32 = 9;
 /// from other stores. So a change can wait until it binds all of them.
 pub const BINDING_CHANGES: u32 = 9;
 
+/// From this level on, a search sees all Regions at one instant, and a move waits for the backfill.
+pub const SEARCH_PINS: u32 = 9;
+
 /// What `--version` prints after a program's name.
 #[doc(hidden)]
 pub fn version() -> String {

@@ -6,6 +6,9 @@
 //!
 //! A range that is deleted or replaced is queued as **stale** slots. Keys that do not fit go to the
 //! [backlog](crate::backlog).
+//!
+//! It also notes when a followed key was last locked or unlocked, because a snapshot from before
+//! that may have only a part of a transaction across Regions.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,6 +18,7 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, decode_metadata_prefix, prefix_end};
 use neokv_encoding::search::Queue;
 use neokv_encoding::slot::{SLOTS, SlotRange};
+use neokv_encoding::spanning::locked_key;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::backlog::Backlog;
@@ -51,6 +55,8 @@ pub(crate) struct State {
     /// By namespace, first slot and end.
     stale: BTreeMap<(u32, u16, u16), Writes>,
     bytes: usize,
+    /// By namespace: the last write that has locked or unlocked a followed key.
+    lock_writes: BTreeMap<u32, u64>,
 }
 
 /// The first and the last write of something that is not indexed yet.
@@ -70,6 +76,22 @@ impl ChangedKeys {
     /// Whether nothing is queued.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Whether any keys are followed. It takes no lock.
+    #[inline]
+    pub fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::Relaxed)
+    }
+
+    /// Whether any slots are queued.
+    pub fn has_stale_slots(&self) -> bool {
+        !self.state.lock().stale.is_empty()
+    }
+
+    /// The last write that has locked or unlocked a followed key of a namespace; 0 if none has.
+    pub fn last_lock_write(&self, namespace: u32) -> u64 {
+        self.state.lock().lock_writes.get(&namespace).copied().unwrap_or(0)
     }
 
     /// The keys that have left the queue without being indexed. To miss none, ask the queue first.
@@ -205,6 +227,9 @@ impl State {
 
     /// Queues the key that a row belongs to.
     pub(crate) fn add_row(&mut self, family: Family, row: &[u8], write: u64) {
+        if family == Family::Expire {
+            return self.note_lock(row, write);
+        }
         let is_of_value = matches!(family, Family::Metadata | Family::Subkey);
         let Some((head, name)) = owner_of(family, row).filter(|_| is_of_value) else { return };
         let Ok((_, namespace)) = decode_metadata_prefix(head) else { return };
@@ -217,6 +242,16 @@ impl State {
         } else {
             self.bytes += key.len() + KEY_OVERHEAD;
             self.keys.insert(key, Writes { first: write, last: write });
+        }
+    }
+
+    /// Notes a row if it is the lock of a followed key.
+    fn note_lock(&mut self, row: &[u8], write: u64) {
+        let owner = locked_key(row).and_then(|key| owner_of(Family::Metadata, key));
+        let Some((head, name)) = owner else { return };
+        let Ok((_, namespace)) = decode_metadata_prefix(head) else { return };
+        if self.prefix_of(namespace, name).is_some() {
+            self.lock_writes.insert(namespace, write);
         }
     }
 

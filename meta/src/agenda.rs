@@ -23,6 +23,10 @@ use crate::rules::evict;
 /// Why an operator ends that has completed all its steps.
 pub(crate) const DONE: &str = "done";
 
+/// What a backfill of search indexes covers in a second, at the least, and its time besides that.
+const BACKFILL_BYTES_PER_SECOND: u64 = 128 << 10;
+const BACKFILL_TIME: Duration = Duration::from_secs(10 * 60);
+
 /// A step for the leader of a Region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Errand {
@@ -87,6 +91,13 @@ impl Agenda {
             return false;
         }
         match operator.advance(region, now) {
+            Progress::Continue(step)
+                if let Some(store) = awaited_backfill(cluster, region, operator, step, now) =>
+            {
+                let why = format!("the replica on store {store} is backfilling search indexes");
+                self.waiting.insert(id, why);
+                return true;
+            }
             Progress::Continue(step) => {
                 if let Some(leader) = region.leader_store() {
                     let reason = without_name(&operator.reason, id);
@@ -125,12 +136,50 @@ impl Agenda {
         let round = plan(cluster, under_way, now);
         for proposal in round.proposals {
             let Some(region) = cluster.regions.get(&proposal.region) else { continue };
-            self.begin.extend(proposal.begin(region, proposal.deadline(region, now)));
+            let mut deadline = proposal.deadline(region, now);
+            if !cluster.indexed.is_empty() && newcomer(&proposal.steps).is_some() {
+                let by_size = Duration::from_secs(region.bytes / BACKFILL_BYTES_PER_SECOND);
+                deadline = deadline.saturating_add(BACKFILL_TIME).saturating_add(by_size);
+            }
+            self.begin.extend(proposal.begin(region, deadline));
         }
         for (region, why) in round.left_out {
             self.waiting.entry(region).or_insert(why);
         }
     }
+}
+
+/// The store that gets a replica by these steps.
+fn newcomer(steps: &[Step]) -> Option<u64> {
+    steps.iter().find_map(|step| match *step {
+        Step::AddLearner { store } => Some(store),
+        _ => None,
+    })
+}
+
+/// The store whose backfill a step must wait for, because it removes a replica that can serve
+/// searches in favour of one that cannot yet.
+fn awaited_backfill(
+    cluster: &Cluster,
+    region: &Region,
+    operator: &Operator,
+    step: Step,
+    now: Duration,
+) -> Option<u64> {
+    let Step::Remove { peer: old, .. } = operator.removal_with(step).unwrap_or(step) else {
+        return None;
+    };
+    let new = region.on(newcomer(&operator.steps)?)?;
+    let loses_indexes = cluster.indexed.contains(&old) && !cluster.indexed.contains(&new.id);
+    // A repair matters more than searches, and cannot begin while this operator lasts.
+    let needs_repair = region.voters().any(|voter| {
+        cluster.failed.contains(&voter.id)
+            || cluster.lagging.contains(&voter.id)
+            || cluster.silence(voter.store, now) >= cluster.settings.disconnected_after
+    });
+    // Rather than time out and begin again, the move ends without the backfill.
+    let has_time = now.saturating_add(2 * step.time(region.bytes)) < operator.deadline;
+    (loses_indexes && !needs_repair && has_time).then_some(new.store)
 }
 
 /// Whether an operator is a leader transfer and nothing else, in a Region that has a leader.

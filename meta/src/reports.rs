@@ -242,6 +242,7 @@ impl Reports {
             busy: records.busy_regions().collect(),
             failed: stopped.chain(self.lag.failed(false)).collect(),
             lagging: self.lag.failed(true).collect(),
+            indexed: self.health.values().flat_map(|it| &it.indexed_peers).copied().collect(),
             avoided: self.lag.avoided(),
             settings,
         }

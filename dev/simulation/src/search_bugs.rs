@@ -7,6 +7,9 @@ const INDEXER: &str = "redis/src/server/search/indexer.rs";
 const PART: &str = "redis/src/server/search/part.rs";
 const RUN: &str = "redis/search/src/run/mod.rs";
 
+/// A pin passes for one instant. This guard would hide the loss of another.
+const NO_VALIDATION: [&str; 3] = [PART, "!state.is_valid", "false"];
+
 pub const SEARCH_BUGS: &[Bug] = &[
     Bug {
         name: "search: a subkey queues no key",
@@ -51,8 +54,9 @@ pub const SEARCH_BUGS: &[Bug] = &[
     Bug {
         name: "search: locks are not waited for",
         seeds: (200, "LostCoordinators"),
-        edits: &[[PART, "waits::has_locks(context)", "false"]],
+        edits: &[NO_VALIDATION, [PART, "waits::has_locks(context)", "false"]],
     },
+    Bug { name: "search: pins are not validated", seeds: (200, ""), edits: &[NO_VALIDATION] },
     Bug {
         name: "search: slots are not filtered",
         seeds: (200, "Reshaping"),

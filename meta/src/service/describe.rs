@@ -125,7 +125,11 @@ fn stores(
             used: known.map_or(0, |at| at.used),
             replicas: wide(counted.regions_on(id)),
             leaders: wide(counted.leaders_on(id)),
-            health: health.map(|health| api::Health { active_peers: Vec::new(), ..health }),
+            health: health.map(|health| api::Health {
+                active_peers: Vec::new(),
+                indexed_peers: Vec::new(),
+                ..health
+            }),
             stale: reports.stale(id).unwrap_or_default().to_owned(),
         }
     });

@@ -361,3 +361,30 @@ fn a_split_that_is_stuck_makes_way_for_an_eviction() {
     let next = simulated.tick().begin.remove(0);
     assert!(next.region == 7 && matches!(next.steps[..], [Step::TransferLeader { .. }]));
 }
+
+#[test]
+fn a_move_keeps_the_old_replica_until_the_new_one_has_its_indexes() {
+    for ending in ["the backfill ends", "a voter falls silent", "the time is over"] {
+        let mut simulated = Simulated::new();
+        let indexed = |peers: Vec<u64>| {
+            Some(neokv_meta::api::Health { indexed_peers: peers, ..Default::default() })
+        };
+        simulated.reports.set_health(2, indexed(vec![72, 82]));
+        simulated.tick();
+        simulated.edit(|draft| stores::wish(draft, 2, stores::Wish::Drain)).unwrap();
+        // Longer than a move without indexes may take.
+        (0..1000).for_each(|_| drop(simulated.tick()));
+        assert_eq!(simulated.stores_of(7), BTreeSet::from([1, 2, 3, 4]));
+        let why = &simulated.tick().waiting[&7];
+        assert_eq!(why, "the replica on store 4 is backfilling search indexes");
+
+        let mut seconds = 30;
+        match ending {
+            "the backfill ends" => simulated.reports.set_health(4, indexed((900..910).collect())),
+            "a voter falls silent" => drop(simulated.silent.insert(3)),
+            _ => seconds = 400,
+        }
+        (0..seconds).for_each(|_| drop(simulated.tick()));
+        assert_eq!(simulated.stores_of(7), BTreeSet::from([1, 3, 4]), "{ending}");
+    }
+}

@@ -163,6 +163,13 @@ impl Quota {
         self.check_time_at(self.since_began(Instant::now()))
     }
 
+    /// Whether half of a second's run time is left. Work in the background waits for that, or it
+    /// would leave none for commands.
+    pub(crate) fn has_spare_time(&self) -> bool {
+        let now = self.since_began(Instant::now());
+        self.time.wait(now - FULL / 2).is_zero()
+    }
+
     /// Takes the run time of a command out of the quota.
     pub(crate) fn ran(&self, now: Instant, time: Duration) {
         let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use crate::error::CommandError;
+use crate::process::budget::is_within_share;
 
 /// The most indexes of a deployment. Every store follows all of them.
 const MAX_INDEXES: usize = 4096;
@@ -108,6 +109,13 @@ pub(crate) fn add(
     } else if all(catalog).count() >= MAX_INDEXES {
         return Err(CommandError::custom(format!(
             "ERR there may be at most {MAX_INDEXES} indexes"
+        )));
+    }
+    let held = catalog.entries(namespace, INDEXES).count() + 1;
+    let free = MAX_INDEXES - 1 - all(catalog).count();
+    if !is_within_share(namespace, held, free) {
+        return Err(CommandError::custom(format!(
+            "ERR the namespace has its share of the {MAX_INDEXES} indexes; drop one first"
         )));
     }
     catalog.insert(namespace, INDEXES, name, definition.encoded().to_vec());

@@ -37,8 +37,8 @@ use super::report::report;
 use super::routes::{RouteTable, Routes};
 use crate::machine::RedisMachine;
 use crate::node::Node;
-use crate::process::disk::DiskGuard;
 use crate::server::Context;
+use crate::server::search::indexer;
 
 /// Time between two heartbeats.
 const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -133,7 +133,7 @@ impl Link {
             errands,
             meter,
             following: Arc::default(),
-            disk: Arc::clone(&context.disk),
+            context: Arc::clone(context),
         };
         talk.adopt_routes();
         let talk = task::spawn(talk.run(Arc::clone(context), has_joined, stopped));
@@ -185,12 +185,12 @@ struct Talk {
     routes: RouteTable,
     namespaces: NamespaceTable,
     catalog: CatalogFollower,
+    context: Arc<Context>,
     store: Arc<Store<RedisMachine>>,
     errands: Errands,
     meter: Arc<Meter>,
     /// Held while replicas are created and removed.
     following: Arc<tokio::sync::Mutex<Followed>>,
-    disk: Arc<DiskGuard>,
 }
 
 impl Talk {
@@ -295,16 +295,20 @@ impl Talk {
     }
 
     async fn request(&self) -> api::HeartbeatRequest {
-        api::HeartbeatRequest {
+        let mut request = api::HeartbeatRequest {
             cluster: self.announcement.cluster,
             store: self.announcement.store,
             routes_version: self.routes.load().version.clone(),
             namespaces_version: self.namespaces.version(),
             copies: Some(self.catalog.report()),
-            is_full: self.disk.refusing()
+            is_full: self.context.disk.refusing()
                 || matches!(self.store.engine().health(), Health::Full { .. }),
             ..report(Arc::clone(&self.store), Arc::clone(&self.meter), self.routes.load()).await
+        };
+        if let Some(health) = &mut request.health {
+            health.indexed_peers = indexer::indexed_peers(&self.context);
         }
+        request
     }
 
     /// Probes every store of the routes, and uses their format level.

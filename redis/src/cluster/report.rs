@@ -97,5 +97,7 @@ fn health(store: &Store<RedisMachine>, all: &[Arc<Region<RedisMachine>>]) -> Opt
         } else {
             0
         },
+        // The caller knows the indexes.
+        indexed_peers: Vec::new(),
     })
 }

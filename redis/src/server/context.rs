@@ -246,6 +246,7 @@ fn services(source: &ContextSource, schema: &Schema, shares: &Shares) -> Service
         tracking: Tracking::new(store.changes(), schema.databases(), shares.tracking),
         feed: Arc::new(Feed::new(shares.feed)),
         indexes: Indexes::new(shares),
+        search_pins: Default::default(),
         ..State::default()
     };
     state.feed.configure_from(&settings.options());

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use neokv_encoding::catalog::Catalog;
 use neokv_engine::FrozenEngine;
-use neokv_engine::backlog::Backlog;
+use neokv_engine::backlog::{Backlog, PartId};
 use neokv_resp::{Protocol, Reply};
 use neokv_search::{Cache, Index, Table};
 use parking_lot::Mutex;
@@ -22,6 +22,9 @@ pub(crate) const MIN_QUEUE_LIMIT: usize = 8;
 
 /// The limit until a pass has measured the rate.
 const FIRST_QUEUE_LIMIT: usize = 256;
+
+/// The bytes of large writes between two passes. As text they take about a second to index.
+const MAX_ADMITTED_BYTES: usize = 1 << 20;
 
 /// A stored namespace, and the number of an index.
 pub(crate) type IndexId = (u32, u64);
@@ -42,8 +45,14 @@ pub(crate) struct Indexes {
     pub(crate) queue_limit: AtomicUsize,
     /// The keys of the writers that have stopped waiting since the last pass.
     admitted: AtomicUsize,
+    /// The bytes of the large writes that have gone on since then.
+    admitted_bytes: AtomicUsize,
     /// The keys that were indexed from the backlog.
     pub(crate) worked_off: AtomicU64,
+    /// The number that `worked_off` must reach for the last writer in line.
+    last_ticket: AtomicU64,
+    /// The indexes that have stale slots; `None` while no index is open.
+    pub(crate) backfilling: Mutex<Option<Vec<Arc<Index>>>>,
     pub(crate) status: Mutex<Status>,
     /// The batches of writes that have waited.
     pub(crate) throttled: AtomicU64,
@@ -57,8 +66,16 @@ pub(crate) struct Indexer {
     pub(crate) open: Option<Open>,
     /// The result of the last pass, while searches use it.
     pub(crate) last: Weak<View>,
-    /// The index that had the last turn to catch up.
-    pub(crate) last_turn: IndexId,
+    pub(crate) turns: Turns,
+}
+
+/// How far catching up has come.
+#[derive(Default)]
+pub(crate) struct Turns {
+    /// The namespace that had the last turn.
+    pub(crate) last_namespace: u32,
+    /// For parts of the backlog whose next key is in some indexes already: the first that lacks it.
+    pub(crate) resume_at: BTreeMap<PartId, IndexId>,
 }
 
 /// The indexes of a store, and what they were opened for.
@@ -88,6 +105,8 @@ pub(crate) struct Status {
     pub(crate) stale_slots: u64,
     /// The last instant at which all earlier writes were indexed.
     pub(crate) current_at: Option<Instant>,
+    /// Whether the pass has given an index a turn to catch up.
+    pub(crate) is_catching_up: bool,
 }
 
 /// The rest of an aggregation.
@@ -113,7 +132,10 @@ impl Indexes {
             passed: Notify::new(),
             queue_limit: AtomicUsize::new(FIRST_QUEUE_LIMIT),
             admitted: AtomicUsize::new(0),
+            admitted_bytes: AtomicUsize::new(0),
             worked_off: AtomicU64::new(0),
+            last_ticket: AtomicU64::new(0),
+            backfilling: Mutex::default(),
             status: Mutex::default(),
             throttled: AtomicU64::new(0),
             cursors: Mutex::default(),
@@ -132,9 +154,36 @@ impl Indexes {
         self.admitted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 
+    /// Whether another large write may go on before the next pass.
+    pub(crate) fn has_room_for_bytes(&self) -> bool {
+        self.admitted_bytes.load(Ordering::Relaxed) < MAX_ADMITTED_BYTES
+    }
+
+    /// Counts a write that goes on.
+    pub(crate) fn add_bytes(&self, bytes: usize) {
+        self.admitted_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Puts a writer in line until the backlog has lost this many keys, after those before it.
+    pub(crate) fn take_ticket(&self, keys: usize) -> u64 {
+        self.last_ticket.fetch_max(self.worked_off.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.last_ticket.fetch_add(keys as u64, Ordering::Relaxed) + keys as u64
+    }
+
+    /// Whether the writer with this ticket may go on.
+    pub(crate) fn is_due(&self, ticket: u64) -> bool {
+        self.worked_off.load(Ordering::Relaxed) >= ticket
+    }
+
+    /// The backlog is gone, so the writers of the next one wait behind nobody.
+    pub(crate) fn forget_tickets(&self) {
+        self.last_ticket.store(0, Ordering::Relaxed);
+    }
+
     /// Lets the waiting writers ask again.
     pub(crate) fn admit_more(&self) {
         self.admitted.store(0, Ordering::Relaxed);
+        self.admitted_bytes.store(0, Ordering::Relaxed);
         self.passed.notify_waiters();
     }
 

@@ -26,6 +26,7 @@ pub(crate) struct State {
     pub(crate) feed: Arc<Feed>,
     pub(crate) relays: Relays,
     pub(crate) indexes: Indexes,
+    pub(crate) search_pins: super::search_pins::Pins,
     /// The namespaces that have a [write fence](crate::catalog::fence).
     pub(crate) fenced: ArcSwap<Vec<u32>>,
     pub(crate) gate: Gate,

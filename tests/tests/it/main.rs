@@ -107,6 +107,7 @@ mod replicas;
 mod scenario;
 #[cfg(test)]
 mod search;
+mod search_load;
 #[cfg(test)]
 mod secret_rotation;
 #[cfg(test)]

@@ -94,6 +94,11 @@ async fn create(session: &mut Session, name: &str) -> Option<u64> {
     }
 }
 
+/// Whether requests may span Regions.
+fn may_span(scenario: &Scenario) -> bool {
+    scenario.data_path.percent.contains_key(&neokv_engine::simulation::Place::Step)
+}
+
 /// A vector of two letters, which follows from a document's number.
 fn vector(number: u64) -> [u8; 2] {
     [number * 7, number * 11 / 3].map(|it| b'a' + u8::try_from(it % 26).unwrap_or(0))
@@ -115,9 +120,7 @@ impl Owner<'_> {
             let request = Request::plain(format!("{} p {padding}", set(&new, number)));
             return self.send(request, [(new, Some(number))]).await;
         };
-        let spans =
-            self.scenario.data_path.percent.contains_key(&neokv_engine::simulation::Place::Step);
-        let other = if spans { new } else { format!("{old}.{number}") };
+        let other = if may_span(self.scenario) { new } else { format!("{old}.{number}") };
         let (kept, update) = (self.documents.get(&old).copied(), set(&old, number));
         match rng.u8(..10) {
             0..=2 => self.send(Request::plain(update), [(old, Some(number))]).await,
@@ -229,14 +232,16 @@ fn keys(call: &Call) -> Checked<Vec<String>> {
     }
 }
 
-/// One client flips two documents of a slot in transactions. Another must find both or neither.
+/// One client flips two documents in transactions. Another must find both or neither.
 async fn watch_pair(scenario: &Scenario) -> Checked {
     let [mut writer, mut reader] = [(); 2].map(|()| Session::new(scenario));
+    // The tags `b` and `a` are at opposite ends of the slots.
+    let pair = if may_span(scenario) { ["dp:{b}a", "dp:{a}b"] } else { ["dp:{b}a", "dp:{b}b"] };
     let writing = async {
         while pace::next_turn(300).await {
             let number = writer.rng.u64(..2);
-            let commands = ["dp:{p}a", "dp:{p}b"].map(|key| set(key, number));
-            writer.call("{p}", Request::transaction(&commands)).await;
+            let commands = pair.map(|key| set(key, number));
+            writer.call("{b}", Request::transaction(&commands)).await;
         }
         Ok(())
     };

@@ -12,28 +12,26 @@
 //!
 //! A flush and a step of a transaction load nothing, so they only ask [`Leader::admit`].
 
-use std::sync::atomic::Ordering;
-
 use neokv_commands::machine::loads::add_request;
 use neokv_engine::read_pool::Purpose;
 use neokv_engine::reserve::Shortage;
 use neokv_raftstore::loader::Plan;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-use super::Leader;
 use super::loads::{self, Loaded};
 use super::proposal::Proposal;
-use crate::command::declare::keys::keys;
+use super::{Leader, indexing};
 use crate::command::table::Declared;
 use crate::error::CommandError;
 use crate::machine::LogCommand;
 use crate::server::Context;
-use crate::state::search::MIN_QUEUE_LIMIT;
 
 /// The checks of a batch of writes, over all its attempts.
 #[derive(Default)]
 pub(crate) struct Checks {
     admits_all: bool,
+    /// Whether another store waits for the writes, until its timeout.
+    is_forwarded: bool,
     /// The writes that were taken out of their proposals.
     pub(crate) refused: Vec<Refused>,
     /// By place: whether an earlier attempt has loaded its rows.
@@ -76,6 +74,11 @@ impl Checks {
         Checks { admits_all: true, ..Checks::default() }
     }
 
+    /// For the writes of another store's clients.
+    pub(crate) fn of_forwarded_writes() -> Checks {
+        Checks { is_forwarded: true, ..Checks::default() }
+    }
+
     /// Checks the proposals that this store will run. Some may be empty afterwards.
     ///
     /// # Errors
@@ -92,17 +95,26 @@ impl Checks {
             }
         }
         if let Some(context) = proposals.first().map(|it| it.leader.context)
-            && let changed = context.engine.changed_keys()
-            && (changed.len() > MIN_QUEUE_LIMIT || changed.has_backlog())
-            && (context.services.state().indexes.is_behind(changed.len()) || changed.has_backlog())
+            && indexing::may_wait(context, proposals.iter().flat_map(|it| &it.commands))
         {
-            Box::pin(wait_for_indexer(context, proposals)).await;
+            Box::pin(self.wait_for_indexer(context, proposals)).await;
         }
         let Some(first) = proposals.first().filter(|it| loads::in_advance(it.leader.context))
         else {
             return Ok(());
         };
         Box::pin(self.load(first, proposals, loaded)).await
+    }
+
+    /// Also for the Regions that are led elsewhere: their replicas here index the same keys.
+    async fn wait_for_indexer(&self, context: &Context, proposals: &[Proposal<'_>]) {
+        let mut writes = Vec::new();
+        for proposal in proposals.iter().filter(|it| !it.is_for_snapshot) {
+            let namespace = proposal.terms.origin.namespace;
+            writes.extend(proposal.commands.iter().map(|command| (namespace, command)));
+        }
+        let half_timeout = Instant::now() + context.settings.config.write_timeout / 2;
+        indexing::wait(context, &writes, self.is_forwarded.then_some(half_timeout)).await;
     }
 
     #[inline]
@@ -153,50 +165,4 @@ impl Checks {
         }
         outcome
     }
-}
-
-/// Slows writes of indexed keys down to the rate of the indexer. Other writes pass. After half of
-/// their time they all do, and the backlog takes what the indexer has no time for.
-async fn wait_for_indexer(context: &Context, proposals: &[Proposal<'_>]) {
-    let (queue, indexes) = (context.engine.changed_keys(), &context.services.state().indexes);
-    let count = count_writes(proposals, |namespace, key| queue.follows(namespace, key));
-    if count == 0 {
-        return;
-    }
-    let deadline = Instant::now() + context.settings.config.write_timeout / 2;
-    // A backlog may take minutes, so its writers wait only until it has lost twice what they add.
-    let due = indexes.worked_off.load(Ordering::Relaxed) + 2 * count as u64;
-    let is_beside = |namespace, key: &[u8]| queue.has_backlog_beside(namespace, key);
-    let mut has_waited = false;
-    while indexes.is_working() {
-        // First, so that no pass is missed.
-        let passed = indexes.passed.notified();
-        let adds_to_backlog = queue.has_backlog()
-            && !context.disk.refusing()
-            && indexes.worked_off.load(Ordering::Relaxed) < due
-            && count_writes(proposals, is_beside) > 0;
-        if !adds_to_backlog {
-            if indexes.admit(queue.len(), count) {
-                return;
-            }
-            indexes.wake.notify_one();
-        }
-        if !std::mem::replace(&mut has_waited, true) {
-            indexes.throttled.fetch_add(1, Ordering::Relaxed);
-        }
-        if timeout_at(deadline, passed).await.is_err() {
-            return;
-        }
-    }
-}
-
-/// How many keys that pass the test are written by the proposals that this store runs.
-fn count_writes(proposals: &[Proposal<'_>], test: impl Fn(u32, &[u8]) -> bool) -> usize {
-    let own = proposals.iter().filter(|it| !(it.leader.to.is_elsewhere() || it.is_for_snapshot));
-    let count = |proposal: &Proposal<'_>| {
-        let calls = proposal.commands.iter().flat_map(LogCommand::calls);
-        let written = calls.flat_map(|(command, args)| keys(command.keys, args));
-        written.filter(|key| test(proposal.terms.origin.namespace, key)).count()
-    };
-    own.map(count).sum()
 }

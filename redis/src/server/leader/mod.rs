@@ -14,7 +14,7 @@
 //! | [`wait`] | lets a blocking command wait |
 //! | [`calls`] | answers the coordinator of a request across Regions |
 //! | [`unattended`] | takes a write for which no client waits |
-//! | [`loads`] | waits until rows are in memory |
+//! | [`loads`], [`indexing`] | waits until rows are in memory, or the indexer has room |
 //!
 //! For writes, the caller puts the `Leader` into a [`Proposal`](proposal::Proposal), has that
 //! [checked](checks::Checks::run), and proposes it. Each operation is one attempt; the
@@ -23,6 +23,7 @@
 
 mod calls;
 pub(crate) mod checks;
+pub(crate) mod indexing;
 pub(crate) mod loads;
 pub(crate) mod proposal;
 pub(crate) mod read;

@@ -353,7 +353,7 @@ async fn write(
     let mut terms = Terms::unattended(Origin::direct(head.namespace, head.protocol));
     terms.caller = Some(Caller::default().of_tenant(owner));
     let mut proposal = Proposal::new(Leader::local(context, &region, head.epoch), arrived, terms);
-    let mut checks = Checks::default();
+    let mut checks = Checks::of_forwarded_writes();
     // A follower skips the checks: its proposal fails with `NotLeader`, and the leader's disk
     // counts.
     if region.is_serving() {

@@ -1,30 +1,24 @@
 //! What the connection does for the `FT.*` commands that ask the stores, and for a flush.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use neokv_encoding::audit::Actor;
 use neokv_encoding::catalog::INDEXES;
-use neokv_encoding::slot::slot_of;
 use neokv_resp::{Protocol, Reply};
 use neokv_search::{Part, Search};
 use tokio::time::Instant;
 
 use super::coordinator::collect;
-use super::part::KEYS_PER_PAGE;
+use super::documents::Documents;
 use crate::catalog::indexes::{self, Job, Listed, Task, refusal};
-use crate::command::{CommandResult, audit, catalog, table};
+use crate::command::{CommandResult, audit, catalog};
 use crate::error::CommandError;
-use crate::machine::LogCommand;
 use crate::peers::rpc::SearchPart;
 use crate::peers::rpc::search_part::Kind;
 use crate::server::Context;
 use crate::server::leader::loads;
-use crate::server::leader::unattended::Unattended;
-use crate::server::remote::Origin;
 use crate::session::Session;
 use crate::state::host::Host;
 
@@ -36,6 +30,12 @@ const MAX_INLINE_HITS: usize = 2048;
 
 fn crashed(_: tokio::task::JoinError) -> CommandError {
     CommandError::custom("ERR internal error; see the log")
+}
+
+fn left_over(error: CommandError) -> CommandError {
+    CommandError::custom(format!(
+        "ERR the index was dropped, but some documents remain; create and drop it again: {error}"
+    ))
 }
 
 /// One command on one index.
@@ -76,10 +76,16 @@ impl Request {
                 Ok(index.definition.info(index.name.clone().into(), &parts, self.protocol))
             }
             Task::DropWithKeys => {
-                self.delete_keys(&index).await?;
+                let mut documents =
+                    Documents::list(&self.context, (self.namespace, index.number)).await?;
                 let owner = self.actor.namespace.unwrap_or_default();
                 let edit = move |it: &mut _| indexes::remove(it, owner, &index).map(|()| Reply::Ok);
-                Ok(catalog::audited(&*self.context, self.actor, edit).await?)
+                // In a task of its own, so that no document stays if the client leaves.
+                let dropping = tokio::spawn(async move {
+                    let reply = catalog::audited(&*self.context, self.actor, edit).await?;
+                    documents.delete().await.map_err(left_over).map(|()| reply)
+                });
+                dropping.await.map_err(crashed)?
             }
         }
     }
@@ -125,35 +131,6 @@ impl Request {
             memory,
             self.protocol,
         )
-    }
-
-    /// Deletes the documents of an index, a page at a time. After an error the index remains.
-    async fn delete_keys(&self, index: &Listed) -> Result<(), CommandError> {
-        let mut after = None;
-        loop {
-            let search = Search::keys(after.clone(), KEYS_PER_PAGE);
-            let parts = self.ask(index, (Kind::Keys, Vec::from_iter(after)), &search).await?;
-            // Beyond one page, a store may have keys that it has not listed yet.
-            let keys = BTreeSet::from_iter(parts.iter().flat_map(Part::keys));
-            let page = Vec::from_iter(keys.into_iter().take(KEYS_PER_PAGE));
-            for reply in join_all(page.iter().map(|key| self.delete(key))).await {
-                if let Reply::Error(text) = reply {
-                    return Err(CommandError::Custom(text));
-                }
-            }
-            after = page.last().map(|key| (*key).clone());
-            if page.len() < KEYS_PER_PAGE {
-                return Ok(());
-            }
-        }
-    }
-
-    async fn delete(&self, key: &Bytes) -> Reply {
-        let (namespace, args) = (self.namespace, vec!["del".into(), key.clone()]);
-        let Some(command) = table::find_logged(&args) else { return CommandError::Syntax.reply() };
-        let (context, origin) = (&self.context, Origin::direct(namespace, Protocol::Resp2));
-        let command = LogCommand::Client { namespace, command, args };
-        Unattended { context, origin, slot: slot_of(key), command, is_essential: false }.run().await
     }
 }
 

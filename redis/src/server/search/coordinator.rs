@@ -1,4 +1,8 @@
 //! Asks the fewest stores whose replicas cover all slots for their parts of a search.
+//!
+//! Where transactions span Regions, a search must not see half of one. As for KEYS, every store
+//! first pins its state, and validates that in the next round. After a conflict the pins are taken
+//! under Region locks, which are released before the search runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,16 +10,21 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use neokv_encoding::level::SEARCH_PINS;
 use neokv_encoding::slot::SLOTS;
 use neokv_search::Part;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::part::{self, Failure};
+use super::part::{self, CONFLICT, Failure};
 use crate::error::CommandError;
-use crate::peers::rpc::{Body, Call, MOST_BYTES, RegionHead, Response, SearchPart, Slots};
+use crate::peers::rpc::search_part::Kind;
+use crate::peers::rpc::{
+    Body, Call, MOST_BYTES, RegionHead, Response, SearchPart, SearchPin, Slots,
+};
 use crate::peers::topology::RegionInfo;
 use crate::server::Context;
 use crate::server::driver::{Deadline, Retry};
+use crate::server::spanning::coordinator::lock_for_search;
 use crate::state::host::Host;
 
 /// How often a call checks whether its store has become unreachable.
@@ -33,7 +42,16 @@ struct Attempts<'a> {
     end: Instant,
     /// The stores that had no part. They are asked again only if no other has a Region.
     failed: BTreeSet<u64>,
+    /// When the search began. Its locks keep this age, so that it wins in the end.
+    age_us: u64,
+    /// Whether the last attempt has met a transaction.
+    needs_locks: bool,
+    /// Whether an attempt has failed for another reason, which may have been a deadline.
+    needs_settling: bool,
 }
+
+/// The Regions that each store searches.
+type Plan = BTreeMap<u64, Vec<RegionHead>>;
 
 /// Collects parts that cover each slot once.
 pub(super) async fn collect(
@@ -43,9 +61,17 @@ pub(super) async fn collect(
     end: Instant,
 ) -> Result<Vec<Part>, CommandError> {
     let request = SearchPart { max_bytes: context.max_reply_bytes().min(MOST_BYTES), ..request };
-    let (halfway, failed) =
-        (end - end.saturating_duration_since(Instant::now()) / 2, BTreeSet::new());
-    let attempts = Attempts { context, request, needs_statistics, halfway, end, failed };
+    let attempts = Attempts {
+        context,
+        request,
+        needs_statistics,
+        halfway: end - end.saturating_duration_since(Instant::now()) / 2,
+        end,
+        failed: BTreeSet::new(),
+        age_us: crate::process::clock::now_us(),
+        needs_locks: false,
+        needs_settling: false,
+    };
     let deadline = Deadline::until(Arc::clone(context), end);
     deadline.repeat(attempts, |attempts| attempts.attempt().boxed()).await
 }
@@ -53,16 +79,27 @@ pub(super) async fn collect(
 impl Attempts<'_> {
     async fn attempt(&mut self) -> Result<Vec<Part>, Retry<CommandError>> {
         let is_late = Instant::now() > self.halfway;
+        let not_now =
+            |why: &str| CommandError::custom(format!("TRYAGAIN failed to search all keys: {why}"));
         self.try_once().await.map_err(|failure| match failure.unless_late(is_late) {
             Failure::Error(text) => Retry::Never(CommandError::custom(text)),
-            Failure::NotNow(why) => Retry::Soon(CommandError::custom(format!(
-                "TRYAGAIN failed to search all keys: {why}"
-            ))),
+            Failure::Conflict => {
+                self.needs_locks = true;
+                Retry::After(Duration::ZERO, not_now(CONFLICT))
+            }
+            Failure::NotNow(why) => {
+                self.needs_settling = true;
+                Retry::Soon(not_now(&why))
+            }
         })
     }
 
     async fn try_once(&mut self) -> Result<Vec<Part>, Failure> {
-        let (plan, mut request) = (self.plan()?, self.request.clone());
+        let plan = self.plan()?;
+        let mut request = self.request.clone();
+        if self.may_see_half_a_transaction(&plan) {
+            request.pin = Some(self.pin(&plan).await?);
+        }
         if self.needs_statistics && plan.len() > 1 {
             let counts =
                 self.ask_all(&plan, SearchPart { only_statistics: true, ..request.clone() });
@@ -71,9 +108,40 @@ impl Attempts<'_> {
         self.ask_all(&plan, request).await
     }
 
-    /// The Regions that each store searches. This store takes all that it has, and then the one
-    /// that has most of the rest.
-    fn plan(&mut self) -> Result<BTreeMap<u64, Vec<RegionHead>>, Failure> {
+    fn may_see_half_a_transaction(&self, plan: &Plan) -> bool {
+        matches!(self.request.kind(), Kind::Search | Kind::Aggregate)
+            && plan.values().flatten().count() > 1
+            && self.context.services.may_lock_regions()
+            && self.context.level() >= SEARCH_PINS
+    }
+
+    /// Has every store keep its state. Returns how the later rounds name that.
+    async fn pin(&mut self, plan: &Plan) -> Result<SearchPin, Failure> {
+        let context = self.context;
+        let pin = SearchPin {
+            coordinator: context.store.id(),
+            number: context.evaluator.next_id(),
+            takes: false,
+            is_locked: std::mem::take(&mut self.needs_locks),
+            settles: self.needs_settling,
+        };
+        let take = SearchPin { takes: true, ..pin };
+        let request = SearchPart { pin: Some(take), words: Vec::new(), ..self.request.clone() };
+        if !pin.is_locked {
+            return self.ask_all(plan, request).await.map(|_| pin);
+        }
+        // The namespace waits for these locks, and must not time out behind them.
+        let brief = context.settings.config.write_timeout / 8;
+        let locks = lock_for_search(context, request.namespace, self.age_us, brief).await;
+        let contended = || Failure::NotNow(CONFLICT.into());
+        let locks = locks.ok_or_else(contended)?;
+        timeout(brief, self.ask_all(plan, request)).await.map_err(|_| contended())??;
+        // A deposed leader may still have shown a lock that was released.
+        if locks.unlock().await { Ok(pin) } else { Err(contended()) }
+    }
+
+    /// This store takes all Regions that it has, and then the one that has most of the rest.
+    fn plan(&mut self) -> Result<Plan, Failure> {
         let (context, here) = (self.context, self.context.store.id());
         let regions = context.topology.regions();
         let covered =
@@ -110,11 +178,7 @@ impl Attempts<'_> {
         Ok(plan)
     }
 
-    async fn ask_all(
-        &mut self,
-        plan: &BTreeMap<u64, Vec<RegionHead>>,
-        request: SearchPart,
-    ) -> Result<Vec<Part>, Failure> {
+    async fn ask_all(&mut self, plan: &Plan, request: SearchPart) -> Result<Vec<Part>, Failure> {
         // The last attempt needs a moment too, or its error would be a timeout without a cause.
         let left = self.end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         let time_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
@@ -122,7 +186,10 @@ impl Attempts<'_> {
             self.ask(*store, SearchPart { regions: regions.clone(), time_ms, ..request.clone() })
         });
         let answers = join_all(asking).await;
-        for (store, _) in plan.keys().zip(&answers).filter(|(_, answer)| answer.is_err()) {
+        // A conflict is no fault of the store that has noticed it.
+        let has_failed =
+            |answer: &Result<Part, _>| !matches!(answer, Ok(_) | Err(Failure::Conflict));
+        for (store, _) in plan.keys().zip(&answers).filter(|(_, answer)| has_failed(answer)) {
             self.failed.insert(*store);
             self.context.topology.refresh();
         }
@@ -145,6 +212,7 @@ impl Attempts<'_> {
             };
             match response.map_err(|error| Failure::NotNow(error.to_string()))? {
                 Response::Data(data) => Ok(Part::from_bytes(data.bytes)?),
+                Response::NotNow(why) if why == CONFLICT => Err(Failure::Conflict),
                 Response::NotNow(why) => Err(Failure::NotNow(why)),
                 Response::Error(error) => Err(Failure::Error(error.text)),
                 _ => Err(Failure::NotNow(format!("store {store} has sent an unknown response"))),

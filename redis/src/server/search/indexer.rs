@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use neokv_encoding::level::SEARCH_PINS;
 use neokv_encoding::slot::SLOTS;
 use neokv_engine::FrozenEngine;
 use neokv_engine::simulation::{self, Place};
@@ -34,7 +35,9 @@ const MAX_QUEUE_LIMIT: usize = 32_768;
 
 /// Runs until `stop` changes or its sender is gone. A pass in progress ends first.
 pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) {
-    let (shared, mut has_failed) = (&context.services.state().indexes, false);
+    let shared = &context.services.state().indexes;
+    let pins = &context.services.state().search_pins;
+    let mut has_failed = false;
     loop {
         // An embedded store may have no catalog.
         let is_known = context.schema.catalog().known().is_some();
@@ -46,18 +49,19 @@ pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) 
         }
         has_failed = passed.is_err();
         let (status, has_cursors) = (*shared.status.lock(), shared.expire_cursors());
+        let has_pins = pins.expire();
         let has_work =
             is_known && (status.stale_slots > 0 || context.engine.changed_keys().has_backlog());
         let pause = match () {
             () if has_failed => RETRY_INTERVAL,
-            () if has_work && may_catch_up(&context) => Duration::from_millis(1),
-            () if status.indexes > 0 || has_work || has_cursors => INTERVAL,
+            () if has_work && status.is_catching_up => Duration::from_millis(1),
+            () if status.indexes > 0 || has_work || has_cursors || has_pins => INTERVAL,
             // A new catalog wakes it.
             () => Duration::from_secs(3600),
         };
         tokio::select! {
             biased;
-            _ = stop.changed() => return,
+            _ = stop.changed() => return pins.clear(),
             () = shared.wake.notified(), if !has_failed => {}
             // Writes that have changed nothing cause no pass.
             () = sleep(pause) => shared.admit_more(),
@@ -117,24 +121,37 @@ fn pass(context: &Context, indexer: &mut Indexer, searched: Option<IndexId>) -> 
         Some(open) if open.is_current(context) => open,
         before => Open::follow_catalog(context, before)?,
     };
+    let mut turns = std::mem::take(&mut indexer.turns);
     indexer.last = Default::default();
     // Before the snapshot, which must have the writes of these keys.
     let earlier = engine.changed_keys().backlog();
     let (began, keys, rows) = (Instant::now(), FrozenEngine::new(engine), IndexRows(engine));
     let changes = engine.changes_in(keys.snapshot());
-    let work = Pass { context, keys: keys.snapshot(), batch: Batch::new(&rows) };
+    let work = Pass { context, keys: keys.snapshot(), batch: Batch::new(&rows), written: 0.into() };
     simulation::stall(Place::Indexing);
     let indexed = work.update(&mut open.indexes, &changes)?;
+    // Before the stale slots leave the queue, so that `indexed_peers` finds them in one place.
+    note_backfills(context, &open.indexes);
     engine.forget_changes(keys.snapshot()).map_err(storage)?;
     let limit = queue_limit(shared.queue_limit.load(Ordering::Relaxed), indexed, began.elapsed());
     shared.queue_limit.store(limit, Ordering::Relaxed);
     let is_pruned = !earlier.is_empty() && work.prune(&mut open.indexes, &earlier)?;
-    if !is_pruned && may_catch_up(context) {
-        work.catch_up(&mut open.indexes, &earlier, searched, &mut indexer.last_turn)?;
+    if is_pruned {
+        // The IDs of deleted parts are used again.
+        turns.resume_at.clear();
     }
-    let (backlog, before) = (engine.changed_keys().backlog(), shared.status.lock().current_at);
-    *shared.status.lock() =
-        status(&open.indexes, if backlog.is_empty() { Some(began) } else { before });
+    let is_catching_up = is_pruned
+        || may_catch_up(context)
+            && work.catch_up(&mut open.indexes, &earlier, searched, &mut turns)?;
+    note_backfills(context, &open.indexes);
+    let backlog = engine.changed_keys().backlog();
+    let mut current_at = shared.status.lock().current_at;
+    if backlog.is_empty() {
+        current_at = Some(began);
+        shared.forget_tickets();
+    }
+    *shared.status.lock() = Status { current_at, is_catching_up, ..status(&open.indexes) };
+    indexer.turns = turns;
     let (rows, indexes) = (Some(FrozenEngine::new(engine)), Arc::clone(&open.indexes));
     let view = Arc::new(View { keys, rows, indexes, backlog });
     (indexer.open, indexer.last) = (Some(open), Arc::downgrade(&view));
@@ -155,15 +172,40 @@ fn queue_limit(before: usize, keys: usize, time: Duration) -> usize {
     measured.unwrap_or(before).clamp(MIN_QUEUE_LIMIT, MAX_QUEUE_LIMIT)
 }
 
-fn status(indexes: &IndexMap, current_at: Option<Instant>) -> Status {
+fn status(indexes: &IndexMap) -> Status {
     let sum = |of: fn(&Index) -> u64| indexes.values().map(|index| of(index)).sum();
     Status {
         indexes: indexes.len() as u64,
         documents: sum(Index::documents),
         failures: sum(Index::failures),
         stale_slots: sum(|index| index.stale_slots(0..SLOTS).into()),
-        current_at,
+        ..Status::default()
     }
+}
+
+fn note_backfills(context: &Context, indexes: &IndexMap) {
+    let stale = indexes.values().filter(|index| index.stale_slots(0..SLOTS) > 0);
+    let backfilling = (!indexes.is_empty()).then(|| stale.cloned().collect());
+    *context.services.state().indexes.backfilling.lock() = backfilling;
+}
+
+/// The replicas of this store that could serve any search now. None if there are no indexes.
+pub(crate) fn indexed_peers(context: &Context) -> Vec<u64> {
+    // In this order: a snapshot queues its slots before its Region has them, and a pass takes them
+    // off the queue only after it has noted them.
+    let regions = context.store.regions().into_iter();
+    let replicas = Vec::from_iter(regions.map(|it| (it.peer(), it.descriptor().slots)));
+    let queue = context.engine.changed_keys();
+    if queue.has_stale_slots() || queue.has_backlog() || context.level() < SEARCH_PINS {
+        return Vec::new();
+    }
+    let backfilling = context.services.state().indexes.backfilling.lock().clone();
+    let Some(backfilling) = backfilling else { return Vec::new() };
+    let indexed = replicas.into_iter().filter(|(_, slots)| {
+        let is_stale = |index: &Arc<Index>| index.stale_slots(slots.start..slots.end) > 0;
+        !slots.is_empty() && !backfilling.iter().any(is_stale)
+    });
+    indexed.map(|(peer, _)| peer).collect()
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@
 //! | [`pass`] | works off the queue, the backlog and stale slots |
 //! | [`part`] | searches some Regions of this store |
 //! | [`coordinator`] | chooses the stores, and asks them |
+//! | [`documents`] | deletes the documents of an index that is dropped |
 //! | [`commands`] | turns their parts into replies |
 //! | [`verify`] | checks the indexes of a directory |
 //!
@@ -23,6 +24,7 @@
 pub(crate) mod commands;
 mod coordinator;
 mod definitions;
+mod documents;
 pub(crate) mod indexer;
 pub(crate) mod part;
 mod pass;

@@ -5,12 +5,16 @@
 //! 3. A [pass](indexer) indexes what is queued.
 //! 4. The search runs on the blocking pool.
 //! 5. Each Region confirms that it has not changed, and that what has expired stays so.
+//!
+//! Where transactions span Regions, steps 1 to 3 are a round of their own, which **pins** their
+//! result. The next round [validates](validate) that before it searches.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use neokv_commands::command::documents::Stored;
+use neokv_encoding::key::UserKey;
 use neokv_encoding::region::Epoch;
 use neokv_engine::simulation::{self, Place};
 use neokv_raftstore::{ReadError, ReadPoint, Region, delay_at};
@@ -22,11 +26,12 @@ use super::source::{IndexRows, Keys};
 use crate::error::CommandError;
 use crate::machine::RedisMachine;
 use crate::peers::rpc::search_part::Kind;
-use crate::peers::rpc::{Data, RegionHead, Response, SearchPart};
+use crate::peers::rpc::{Data, RegionHead, Response, SearchPart, SearchPin};
 use crate::server::Context;
 use crate::server::leader::loads;
 use crate::server::spanning::waits;
 use crate::state::search::View;
+use crate::state::search_pins::{Permitted, Pinned};
 
 /// The keys that one part of FT.DROPINDEX lists.
 pub(super) const KEYS_PER_PAGE: usize = 1000;
@@ -34,11 +39,18 @@ pub(super) const KEYS_PER_PAGE: usize = 1000;
 /// How long a search waits for the writes in flight that may extend a deadline.
 const SETTLE_TIMEOUT: Duration = Duration::from_millis(250);
 
+/// The text of [`Failure::Conflict`].
+pub(super) const CONFLICT: &str = "transactions across Regions keep changing its documents";
+
+const UNSETTLED: &str = "a write in flight may extend a deadline";
+
 /// Why a store has no part.
 #[derive(Clone)]
 pub(crate) enum Failure {
     /// Another store, or this one later, may have it. This is the cause.
     NotNow(String),
+    /// A pinned state may have only a part of a transaction across Regions.
+    Conflict,
     /// The client gets this error.
     Error(String),
 }
@@ -79,14 +91,12 @@ impl From<CommandError> for Failure {
     }
 }
 
-/// A Region whose read is permitted.
-type Permitted = (Arc<Region<RedisMachine>>, ReadPoint);
-
 /// Answers another store.
 pub(crate) async fn respond(context: &Arc<Context>, request: SearchPart) -> Response {
     match answer(context, Arc::new(request)).await {
         Ok(part) => Response::Data(Data { bytes: part.to_bytes() }),
         Err(Failure::NotNow(why)) => Response::NotNow(why),
+        Err(Failure::Conflict) => Response::NotNow(CONFLICT.into()),
         Err(Failure::Error(text)) => Response::error(&text),
     }
 }
@@ -97,27 +107,150 @@ pub(super) async fn answer(
     request: Arc<SearchPart>,
 ) -> Result<Part, Failure> {
     let deadline = Instant::now() + Duration::from_millis(request.time_ms.into());
-    let mut regions = try_join_all(request.regions.iter().map(|it| permit(context, it))).await?;
+    match request.pin {
+        None => answer_at_once(context, &request, deadline).await,
+        Some(pin) if pin.takes => take_pin(context, &request, pin, deadline).await,
+        Some(pin) => search_pin(context, &request, pin, deadline).await,
+    }
+}
+
+async fn answer_at_once(
+    context: &Arc<Context>,
+    request: &Arc<SearchPart>,
+    deadline: Instant,
+) -> Result<Part, Failure> {
+    let mut state = current_state(context, request).await?;
+    if let Some(part) = search_state(context, request, &state, deadline).await? {
+        return Ok(part);
+    }
+    settle_state(context, request, &mut state).await?;
+    let part = search_state(context, request, &state, deadline).await?;
+    part.ok_or_else(|| Failure::NotNow(UNSETTLED.into()))
+}
+
+async fn take_pin(
+    context: &Arc<Context>,
+    request: &SearchPart,
+    pin: SearchPin,
+    deadline: Instant,
+) -> Result<Part, Failure> {
+    let mut state = current_state(context, request).await?;
+    if pin.settles {
+        settle_state(context, request, &mut state).await?;
+    }
+    // Now, so that no Region is locked for a search that could not run.
+    ready_index(context, request, &state.view, &state.regions)?;
+    state.is_valid = pin.is_locked;
+    context.services.state().search_pins.keep((pin.coordinator, pin.number), state, deadline);
+    Ok(Part::default())
+}
+
+async fn search_pin(
+    context: &Arc<Context>,
+    request: &Arc<SearchPart>,
+    pin: SearchPin,
+    deadline: Instant,
+) -> Result<Part, Failure> {
+    let pins = &context.services.state().search_pins;
+    let id = (pin.coordinator, pin.number);
+    let lost = || Failure::NotNow("a store has restarted, or its time is over".into());
+    let mut state = pins.remove(id).ok_or_else(lost)?;
+    if !state.is_valid {
+        validate(context, request, &state).await?;
+        state.is_valid = true;
+    }
+    let part = search_state(context, request, &state, deadline).await?;
+    let part = part.ok_or_else(|| Failure::NotNow(UNSETTLED.into()))?;
+    if request.only_statistics {
+        pins.keep(id, state, deadline);
+    }
+    Ok(part)
+}
+
+/// Steps 1 to 3.
+async fn current_state(context: &Arc<Context>, request: &SearchPart) -> Result<Pinned, Failure> {
+    let regions = try_join_all(request.regions.iter().map(|it| permit(context, it))).await?;
     delay_at(Place::Permitted).await;
-    for (_, point) in regions.iter().filter(|_| waits::has_locks(context)) {
+    // Region locks are granted only after the earlier locks are gone.
+    let is_locked = request.pin.is_some_and(|pin| pin.is_locked);
+    for (_, point) in regions.iter().filter(|_| !is_locked && waits::has_locks(context)) {
         let place = (point.descriptor.slots, request.namespace);
         drop(waits::before_read(context, place, None, waits::deadline(context)).await?);
     }
-    let view = current_view(context, &request).await?;
+    let view = current_view(context, request).await?;
     // As for any read, no key is alive that had expired for a write in the view.
     let times = regions.iter().map(|(region, point)| region.read_latest(point, |_, now_ms| now_ms));
-    let times = times.collect::<Result<Vec<u64>, _>>()?;
-    if let Some(part) = search(context, (&request, view), (&regions, &times), deadline).await? {
-        return Ok(part);
-    }
-    // Something has expired that a write in flight may have extended. Under steady writes that
-    // could happen forever, so the next attempt keeps the time, and lets those writes end first.
-    for ((region, point), now_ms) in regions.iter_mut().zip(&times) {
+    let times_ms = times.collect::<Result<Vec<u64>, _>>()?;
+    Ok(Pinned { regions, times_ms, view, is_valid: false })
+}
+
+/// Something has expired that a write in flight may have extended. Under steady writes that could
+/// happen forever, so this keeps the times, and lets those writes end first.
+async fn settle_state(
+    context: &Arc<Context>,
+    request: &SearchPart,
+    state: &mut Pinned,
+) -> Result<(), Failure> {
+    for ((region, point), now_ms) in state.regions.iter_mut().zip(&state.times_ms) {
         settle(region, point, *now_ms).await?;
     }
-    let view = current_view(context, &request).await?;
-    let part = search(context, (&request, view), (&regions, &times), deadline).await?;
-    part.ok_or_else(|| Failure::NotNow("a write in flight may extend a deadline".into()))
+    state.view = current_view(context, request).await?;
+    Ok(())
+}
+
+/// Fails if a pinned state may lack writes of a transaction that another Region's state has.
+///
+/// Every store has its pin by now. A transaction that any of them shows had all its locks before,
+/// so those are here after ReadIndex. If the state lacks its writes, it has not unlocked their keys
+/// either. So they are still locked, or were unlocked after the pin.
+async fn validate(context: &Context, request: &SearchPart, state: &Pinned) -> Result<(), Failure> {
+    try_join_all(request.regions.iter().map(|it| permit(context, it))).await?;
+    let changed = context.engine.changed_keys();
+    let is_followed = |row: &bytes::Bytes| {
+        UserKey::decode_metadata(row).is_ok_and(|key| changed.follows(key.namespace, &key.key))
+    };
+    let has_locks = state.regions.iter().any(|(_, point)| {
+        let is_searched = |namespace| namespace == request.namespace;
+        waits::locked_keys(context, point.descriptor.slots, is_searched).iter().any(is_followed)
+    });
+    // Second, because an unlock is noted here before its lock disappears.
+    let pinned_write = state.view.keys.snapshot().last_write();
+    if has_locks || changed.last_lock_write(request.namespace) > pinned_write {
+        return Err(Failure::Conflict);
+    }
+    Ok(())
+}
+
+async fn search_state(
+    context: &Arc<Context>,
+    request: &Arc<SearchPart>,
+    state: &Pinned,
+    deadline: Instant,
+) -> Result<Option<Part>, Failure> {
+    let view = Arc::clone(&state.view);
+    search(context, (request, view), (&state.regions, &state.times_ms), deadline).await
+}
+
+/// The searched index and the number of its keys in the backlog, unless a search would miss keys.
+fn ready_index(
+    context: &Context,
+    request: &SearchPart,
+    view: &View,
+    regions: &[Permitted],
+) -> Result<(Arc<Index>, u64), Failure> {
+    let index = view.indexes.get(&(request.namespace, request.index)).cloned();
+    let index = index.ok_or_else(|| Failure::NotNow("a store does not know the index".into()))?;
+    let waiting = view.backlog.parts_under(request.namespace, index.definition().prefixes());
+    let waiting = waiting.map(|(_, keys)| keys as u64).sum();
+    let mut slots = regions.iter().map(|(_, point)| point.descriptor.slots);
+    let is_stale = slots.any(|slots| index.stale_slots(slots.start..slots.end) > 0);
+    if request.kind() != Kind::Info && (is_stale || waiting > 0) {
+        let what =
+            if is_stale { "the backfill of the index" } else { "the indexing of changed keys" };
+        let why = if context.disk.refusing() { "waits for disk space" } else { "is in progress" };
+        return Err(Failure::NotNow(format!("{what} {why}; see FT.INFO")));
+    }
+    Ok((index, waiting))
 }
 
 async fn permit(context: &Context, named: &RegionHead) -> Result<Permitted, Failure> {
@@ -159,20 +292,10 @@ async fn search(
     (regions, times): (&[Permitted], &[u64]),
     deadline: Instant,
 ) -> Result<Option<Part>, Failure> {
-    let index = view.indexes.get(&(request.namespace, request.index)).cloned();
-    let index = index.ok_or_else(|| Failure::NotNow("a store does not know the index".into()))?;
+    let (index, waiting) = ready_index(context, request, &view, regions)?;
     let slots =
         regions.iter().map(|(_, point)| point.descriptor.slots.start..point.descriptor.slots.end);
     let spans = Vec::from_iter(slots.zip(times.iter().copied()));
-    let waiting = view.backlog.parts_under(request.namespace, index.definition().prefixes());
-    let waiting = waiting.map(|(_, keys)| keys as u64).sum();
-    let is_stale = spans.iter().any(|(slots, _)| index.stale_slots(slots.clone()) > 0);
-    if request.kind() != Kind::Info && (is_stale || waiting > 0) {
-        let what =
-            if is_stale { "the backfill of the index" } else { "the indexing of changed keys" };
-        let why = if context.disk.refusing() { "waits for disk space" } else { "is in progress" };
-        return Err(Failure::NotNow(format!("{what} {why}; see FT.INFO")));
-    }
     let _turn = loads::read_turn(context, request.namespace).await?;
     // The work ends when this is dropped, because its client has left.
     let wanted = Arc::new(());

@@ -1,7 +1,10 @@
 //! The work of one pass of the [indexer](super::indexer): the queue, and then a turn to catch up.
+//!
+//! Its **step** is one key in one index, which may take seconds and write megabytes. So time, disk
+//! space and the tenant's quota are checked between any two steps, also within a key.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,7 +22,7 @@ use tokio::time::Instant;
 use super::definitions::discard;
 use super::source::{self, Keys, storage};
 use crate::server::Context;
-use crate::state::search::{IndexId, IndexMap};
+use crate::state::search::{IndexId, IndexMap, Turns};
 
 /// The time of a pass where several namespaces have indexes. The other keys go to the backlog, so
 /// that only their own searches wait for them.
@@ -41,6 +44,8 @@ pub(super) struct Pass<'a> {
     pub(super) context: &'a Context,
     pub(super) keys: &'a Snapshot<'a>,
     pub(super) batch: Batch<'a>,
+    /// The bytes of index rows that it has written.
+    pub(super) written: Cell<usize>,
 }
 
 /// Whether an index needs a backfill, or may have keys in the backlog.
@@ -71,8 +76,12 @@ impl Pass<'_> {
         let mut tenants =
             Vec::from_iter(keys.chunk_by(|left, right| left.namespace == right.namespace));
         tenants.sort_by_key(|keys| keys.len());
-        let (deadline, mut indexed) = (Instant::now() + self.time_limit(indexes), 0);
-        for own in tenants {
+        let end = Instant::now() + self.time_limit(indexes);
+        let mut indexed = 0;
+        for (done, own) in tenants.iter().enumerate() {
+            // Each gets an equal part of the time that is left.
+            let waiting = u32::try_from(tenants.len() - done).unwrap_or(u32::MAX);
+            let deadline = Instant::now() + end.saturating_duration_since(Instant::now()) / waiting;
             indexed += self.update_tenant(indexes, own, deadline)?;
         }
         self.write().map(|()| indexed)
@@ -94,13 +103,25 @@ impl Pass<'_> {
         deadline: Instant,
     ) -> Result<usize> {
         for (done, key) in keys.iter().enumerate() {
-            if Instant::now() >= deadline || simulation::chooses(Place::Backlog) {
+            let must_stop = || {
+                Instant::now() >= deadline
+                    || self.lacks_space()
+                    || self.context.services.tenants().check_time(key.namespace).is_err()
+                    || simulation::chooses(Place::Backlog)
+            };
+            let first = (key.namespace, 0);
+            if must_stop() || self.update_key(indexes, key, first, &must_stop)?.is_some() {
                 self.put_off(indexes, keys.split_at(done).1);
                 return Ok(done);
             }
-            self.update_key(indexes, key)?;
         }
         Ok(keys.len())
+    }
+
+    /// On a disk that is nearly full a pass still writes a little, so that a few deletes do not
+    /// stop the searches.
+    fn lacks_space(&self) -> bool {
+        self.context.disk.refusing() && self.written.get() >= BATCH_BYTES
     }
 
     /// Adds keys to the backlog, or else marks their slots stale.
@@ -116,17 +137,30 @@ impl Pass<'_> {
         }
     }
 
-    fn update_key(&self, indexes: &mut IndexMap, key: &UserKey) -> Result<()> {
-        let (UserKey { namespace, key, .. }, indexes) = (key, Arc::make_mut(indexes));
-        let own = indexes.range_mut(of_namespace(*namespace));
-        for (id, index) in own.filter(|(_, index)| index.definition().covers(key)) {
+    /// Updates a key in its indexes, from the `first` on. If it `must_stop` between two, it returns
+    /// the next one.
+    fn update_key(
+        &self,
+        indexes: &mut IndexMap,
+        key: &UserKey,
+        first: IndexId,
+        must_stop: &dyn Fn() -> bool,
+    ) -> Result<Option<IndexId>> {
+        let UserKey { namespace, key, .. } = key;
+        let own = Arc::make_mut(indexes).range_mut(first..=(*namespace, u64::MAX));
+        let covering = own.filter(|(_, index)| index.definition().covers(key));
+        for (done, (id, index)) in covering.enumerate() {
+            if done > 0 && must_stop() {
+                return Ok(Some(*id));
+            }
+            let _meter = self.context.services.tenants().meter(*namespace);
             let index = Arc::make_mut(index);
             self.check(*id, index.update(key, &self.documents(*namespace), &self.batch))?;
             if self.batch.bytes() >= BATCH_BYTES {
                 self.write()?;
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Deletes the parts of the backlog that no index needs, because it is dropped, wholly stale,
@@ -161,61 +195,83 @@ impl Pass<'_> {
         parts.iter().try_for_each(|id| self.context.engine.shrink_backlog(*id, 0)).map_err(storage)
     }
 
-    /// Gives the searched index a turn, or else the next one after the `last` that is behind.
+    /// Gives a turn to the searched index, or else to one of the next namespace that is behind.
+    /// Returns whether there was one.
     pub(super) fn catch_up(
         &self,
         indexes: &mut IndexMap,
         backlog: &Backlog,
         searched: Option<IndexId>,
-        last: &mut IndexId,
-    ) -> Result<()> {
+        turns: &mut Turns,
+    ) -> Result<bool> {
+        let tenants = self.context.services.tenants();
+        let has_time = |namespace| tenants.quota(namespace).is_none_or(|it| it.has_spare_time());
+        let wanted = indexes.values().filter(|it| searched.is_none_or(|id| it.id() == id));
+        let behind = wanted.filter(|index| is_behind(index, backlog) && has_time(index.id().0));
+        // By namespace, so that many indexes get no more time than one. A backlog comes before a
+        // backfill, because writers wait for it.
+        let next = behind.min_by_key(|index| {
+            let namespace = index.id().0;
+            let needs_only_backfill = parts_of(index, backlog).next().is_none();
+            (namespace <= turns.last_namespace, namespace, needs_only_backfill)
+        });
+        let Some(next) = next else { return Ok(false) };
+        let id = next.id();
+        let parts = Vec::from_iter(parts_of(next, backlog));
+        turns.last_namespace = id.0;
+
         let most = if simulation::chooses(Place::SmallBudget) { 2 } else { TURN_STEPS };
-        let (until, steps) = (Instant::now() + TURN_TIME, Cell::new(0));
+        let until = Instant::now() + TURN_TIME;
+        let steps = Cell::new(0);
         let should_pause = || {
             steps.update(|steps| steps + 1);
             steps.get() >= most || self.batch.bytes() >= BATCH_BYTES || Instant::now() >= until
         };
-        let wanted = indexes.values().filter(|it| searched.is_none_or(|id| it.id() == id));
-        let behind = Vec::from_iter(wanted.filter(|index| is_behind(index, backlog)));
-        let Some(next) = behind.iter().find(|index| index.id() > *last).or(behind.first()) else {
-            return Ok(());
-        };
-        let (id, parts) = (next.id(), Vec::from_iter(parts_of(next, backlog)));
-        *last = id;
         if !parts.is_empty() {
-            return self.work_off(indexes, backlog, &parts, &should_pause);
-        }
-        if let Some(index) = Arc::make_mut(indexes).get_mut(&id).map(Arc::make_mut) {
+            self.work_off(indexes, backlog, &parts, &mut turns.resume_at, &should_pause)?;
+        } else if let Some(index) = Arc::make_mut(indexes).get_mut(&id).map(Arc::make_mut) {
+            let _meter = tenants.meter(id.0);
             self.check(id, index.backfill(&self.documents(id.0), &self.batch, &should_pause))?;
+            self.write()?;
         }
-        self.write()
+        Ok(true)
     }
 
-    /// Indexes the keys in these parts of the backlog, until it `should_pause` after one.
+    /// Indexes the keys in these parts of the backlog, until it `should_pause` after a step.
     fn work_off(
         &self,
         indexes: &mut IndexMap,
         backlog: &Backlog,
         parts: &[(PartId, usize)],
+        resume_at: &mut BTreeMap<PartId, IndexId>,
         should_pause: &dyn Fn() -> bool,
     ) -> Result<()> {
-        let (engine, mut has_paused) = (&self.context.engine, false);
+        let engine = &self.context.engine;
         let worked_off = &self.context.services.state().indexes.worked_off;
-        for part in parts {
-            let mut keys = match engine.backlog_keys(*part) {
+        let mut has_paused = false;
+        for part @ (part_id, _) in parts {
+            let mut resume = resume_at.remove(part_id);
+            let keys = match engine.backlog_keys(*part) {
                 Err(error @ EngineError::Corruption { .. }) => {
                     tracing::error!(%error, "failed to read the backlog; starting a backfill");
-                    return self.give_up(indexes, backlog, &[part.0].into());
+                    return self.give_up(indexes, backlog, &[*part_id].into());
                 }
-                keys => keys.map_err(storage)?.into_iter(),
+                keys => keys.map_err(storage)?,
             };
-            while !has_paused && let Some(key) = keys.next() {
-                self.update_key(indexes, &key)?;
-                worked_off.fetch_add(1, Ordering::Relaxed);
-                has_paused = should_pause();
+            let mut left = keys.as_slice();
+            while !has_paused && let Some((key, later)) = left.split_first() {
+                let first = resume.take().unwrap_or((key.namespace, 0));
+                if let Some(next) = self.update_key(indexes, key, first, should_pause)? {
+                    resume_at.insert(*part_id, next);
+                    has_paused = true;
+                } else {
+                    left = later;
+                    worked_off.fetch_add(1, Ordering::Relaxed);
+                    has_paused = should_pause();
+                }
             }
             self.write()?;
-            engine.shrink_backlog(part.0, keys.len()).map_err(storage)?;
+            engine.shrink_backlog(*part_id, left.len()).map_err(storage)?;
             if has_paused {
                 break;
             }
@@ -224,6 +280,7 @@ impl Pass<'_> {
     }
 
     fn write(&self) -> Result<()> {
+        self.written.update(|bytes| bytes.saturating_add(self.batch.bytes()));
         source::write(&self.context.engine, &self.batch)
     }
 

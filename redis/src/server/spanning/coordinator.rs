@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use neokv_raftstore::ProposeError;
-use neokv_resp::Reply;
+use neokv_resp::{Protocol, Reply};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -19,8 +20,10 @@ use crate::command::{Command, Handler};
 use crate::evaluate::groups::Requests;
 use crate::evaluate::is_read_only;
 use crate::machine::LogCommand;
+use crate::server::Context;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::driver::RouteWait;
+use crate::server::leader::indexing;
 use crate::server::remote::Origin;
 use crate::server::routing::destination::Destination;
 use crate::server::routing::{NoRoute, changing, write_refused};
@@ -50,7 +53,13 @@ pub(crate) async fn run(
     if let Some(refusal) = &wait.spanning {
         return Ok(Err(NoRoute::Refused(Reply::clone(refusal))));
     }
-    let (context, began) = (&link.context, Instant::now());
+    let context = &link.context;
+    if indexing::may_wait(context, group.requests.commands.iter()) {
+        let writes = group.requests.commands.iter().filter(|command| !is_read_only(command));
+        let writes = Vec::from_iter(writes.map(|command| (group.origin.namespace, command)));
+        Box::pin(link.while_open(indexing::wait(context, &writes, None))).await?;
+    }
+    let began = Instant::now();
     let blocks = matches!(
         &group.requests.commands[..],
         [LogCommand::Client { command, .. }] if command.blocks.is_some()
@@ -99,6 +108,20 @@ pub(crate) async fn lock_keyspace(
     let all = Participants::new(Arc::clone(&link.context), origin);
     let locked = link.while_open(Keyspace::lock(group, all, 0)).await?;
     Ok(locked.map_err(|failure| without_effect(failure, wait, began)))
+}
+
+/// Locks a stored namespace in all Regions, for a search that began at `age_us`. `None` if that has
+/// failed, or would have taken longer than `time`.
+pub(crate) async fn lock_for_search(
+    context: &Arc<Context>,
+    namespace: u32,
+    age_us: u64,
+    time: Duration,
+) -> Option<Keyspace> {
+    let origin = Origin { is_proxied: true, ..Origin::direct(namespace, Protocol::Resp2) };
+    let mut all = Participants::new(Arc::clone(context), origin);
+    all.deadline.shorten_to(time);
+    Keyspace::lock(Group::new(context, origin, Requests::default()), all, age_us).await.ok()
 }
 
 /// Runs KEYS in all these Regions as of one instant. Returns the reply of each.

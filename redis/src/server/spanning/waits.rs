@@ -268,7 +268,7 @@ pub(super) fn held_by(context: &Context, slots: SlotRange, id: TransactionId) ->
 }
 
 /// The keys of some slots that may be locked, in the chosen stored namespaces.
-pub(super) fn locked_keys(
+pub(crate) fn locked_keys(
     context: &Context,
     slots: SlotRange,
     is_chosen: impl Fn(u32) -> bool,

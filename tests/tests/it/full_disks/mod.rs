@@ -1,5 +1,6 @@
 //! A full disk is not an outage: reads and deletes go on, and the writes resume by themselves.
 
+mod indexes;
 mod moments;
 mod seeded;
 

@@ -83,7 +83,11 @@ pub(crate) fn run(
 /// Why no store should be stopped yet, from the reports of two rounds.
 fn obstacles(wanted: usize, before: &Reports, now: &Reports) -> Vec<String> {
     let mut found = super::store_problems(now);
-    for (id, Report { status, .. }) in answered(now) {
+    for (id, Report { status, flow, .. }) in answered(now) {
+        // Another store may have the only complete copy of these indexes.
+        if flow.backfill_percent_left > 0 {
+            found.push(format!("store {id} is backfilling search indexes"));
+        }
         let earlier = before.get(&id).and_then(|report| report.as_ref().ok());
         let is_same_run = earlier.is_some_and(|it| it.status.started_us == status.started_us);
         if !is_same_run || status.now_us.abs_diff(status.started_us) < MIN_UPTIME_US {
