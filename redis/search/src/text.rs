@@ -132,6 +132,18 @@ impl Pattern {
         }
     }
 
+    /// How much memory it takes besides its own size.
+    pub(crate) fn bytes(&self) -> usize {
+        let of_piece = |piece: &Piece| match piece {
+            Piece::Literal(text) => size_of::<Piece>() + text.len(),
+            Piece::One | Piece::Any => size_of::<Piece>(),
+        };
+        match self {
+            Pattern::Exact(term) | Pattern::Fuzzy(term, _) => term.len(),
+            Pattern::Wildcard(pieces) => pieces.iter().map(of_piece).sum(),
+        }
+    }
+
     pub(crate) fn matches(&self, term: &[u8]) -> bool {
         match self {
             Pattern::Exact(wanted) => wanted == term,

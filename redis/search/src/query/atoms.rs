@@ -3,7 +3,9 @@
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
 use super::parser::Parser;
-use super::{Near, Node, Word, unescape};
+use super::scanner::{find_unescaped, unescape_punctuation};
+use super::token::Token;
+use super::{Near, Node, Word};
 use crate::definition::{Field, Flag};
 use crate::error::{Result, invalid, shown};
 use crate::geo::{Place, UNITS};
@@ -17,56 +19,95 @@ const MAX_FUZZY_BYTES: usize = 256;
 const MAX_PATTERN_BYTES: usize = 4096;
 
 impl Parser<'_> {
-    /// A word, a pattern, a phrase or `*`.
+    /// A word, a number, a pattern, a phrase or `*`.
     pub(super) fn text(&mut self) -> Result<Node> {
         self.scanner.count()?;
-        let pattern = match self.scanner.peek() {
-            Some(b'"' | b'\'') => return self.phrase(),
-            Some(b'%') => self.fuzzy()?,
-            _ if self.scanner.sees("w'") => self.wildcard()?,
+        let pattern = match self.next_token() {
+            Token::Phrase => return self.phrase(),
+            Token::Number(length) => return self.number(length),
+            Token::StopWord => {
+                self.scanner.word();
+                return Ok(Node::Ignored);
+            }
+            Token::Fuzzy => self.fuzzy()?,
+            Token::Wildcard => self.wildcard()?,
             _ => self.affixed()?,
         };
-        Ok(match pattern.to_lower() {
-            Pattern::Wildcard(pieces) if pieces == [Piece::Any] && !self.names_fields => Node::All,
-            Pattern::Exact(word) if self.is_ignored(&word) => Node::Ignored,
+        let word = match pattern.to_lower() {
+            Pattern::Wildcard(pieces) if pieces == [Piece::Any] && !self.names_fields => {
+                return Ok(Node::All);
+            }
             Pattern::Exact(word) => {
                 let stem = self.options.stemmer.map(|it| text::stem(it, &word).into_owned());
-                Node::Word(Word { stem, ..self.word(Pattern::Exact(word)) })
+                self.expand_by(stem.as_ref().map_or(0, Vec::len))?;
+                Word { stem, ..self.word(Pattern::Exact(word))? }
             }
-            other => Node::Word(self.word(other)),
-        })
+            other => self.word(other)?,
+        };
+        Ok(Node::Word(word))
     }
 
-    fn word(&self, pattern: Pattern) -> Word {
-        Word { fields: self.fields.clone(), pattern, stem: None }
+    fn word(&mut self, pattern: Pattern) -> Result<Word> {
+        self.expand_by(pattern.bytes())?;
+        Ok(Word { fields: self.fields.clone(), pattern, stem: None })
     }
 
-    fn is_ignored(&self, word: &[u8]) -> bool {
+    pub(super) fn is_ignored(&self, word: &[u8]) -> bool {
         !self.options.keeps_stop_words && self.definition.is_stop_word(word)
     }
 
-    /// A word or a parameter, with stars at its ends or inside.
-    fn affixed(&mut self) -> Result<Pattern> {
-        let mut pieces = Vec::new();
-        loop {
-            let (scanner, piece) = (&mut self.scanner, pieces.len());
-            match scanner.rest {
-                [b'*', rest @ ..] => {
-                    scanner.rest = rest;
-                    pieces.push(Piece::Any);
-                }
-                [b'$', rest @ ..] => {
-                    scanner.rest = rest;
-                    pieces.push(Piece::Literal(self.parameter()?.into()));
-                }
-                _ => match scanner.word() {
-                    word if word.is_empty() && piece == 0 => return scanner.expected("a word"),
-                    word if word.is_empty() => return pattern(pieces),
-                    word => pieces.push(Piece::Literal(word)),
-                },
-            }
-            self.scanner.count()?;
+    /// A number is one term, so the sign of `-19` is no operator. A document has `3.14` as two
+    /// words unless it escapes the point, and both forms are found.
+    fn number(&mut self, length: usize) -> Result<Node> {
+        let number = self.scanner.take(length);
+        let whole = Pattern::Exact(number.to_vec());
+        if number.starts_with(b"-") {
+            return self.word(whole).map(Node::Word);
         }
+        let mut parts = Vec::new();
+        for part in text::words(number) {
+            if self.is_ignored(&part) {
+                continue;
+            }
+            let is_whole = part == number;
+            let mut forms = vec![Node::Word(self.word(Pattern::Exact(part))?)];
+            if !is_whole {
+                self.scanner.count()?;
+                forms.push(Node::Word(self.word(whole.clone())?));
+            }
+            parts.push(Node::joined(forms, Node::Or));
+        }
+        Ok(Node::joined(parts, Node::And))
+    }
+
+    /// A word, a string or a parameter, with or without a star at each end. What follows the
+    /// second star is another word.
+    fn affixed(&mut self) -> Result<Pattern> {
+        let mut pieces = Vec::from_iter(self.star());
+        let literal = if self.is_at_string() {
+            unescape_punctuation(self.scanner.quoted()?)
+        } else if self.scanner.rest.starts_with(b"$") {
+            self.word_or_parameter()?
+        } else {
+            self.scanner.word()
+        };
+        pieces.push(Piece::Literal(literal));
+        pieces.extend(self.star());
+        pattern(pieces)
+    }
+
+    /// Takes a star if it is next, without a blank before it.
+    fn star(&mut self) -> Option<Piece> {
+        self.scanner.rest = self.scanner.rest.strip_prefix(b"*")?;
+        Some(Piece::Any)
+    }
+
+    /// Clients escape the value of a parameter as if it were written in the query.
+    fn word_or_parameter(&mut self) -> Result<Vec<u8>> {
+        if self.scanner.eat("$") {
+            return Ok(unescape_punctuation(&self.parameter()?));
+        }
+        Ok(self.scanner.word())
     }
 
     fn phrase(&mut self) -> Result<Node> {
@@ -74,12 +115,18 @@ impl Parser<'_> {
         if quoted.is_empty() {
             let fields = self.fields.iter().filter_map(|it| self.definition.numbered(*it).ok());
             check_empty(fields)?;
-            return Ok(Node::Word(self.word(Pattern::Exact(Vec::new()))));
+            return self.word(Pattern::Exact(Vec::new())).map(Node::Word);
         }
         let mut words = Vec::new();
         for word in text::words(quoted) {
             self.scanner.count()?;
-            words.extend((!self.is_ignored(&word)).then(|| self.word(Pattern::Exact(word))));
+            if !self.is_ignored(&word) {
+                words.push(self.word(Pattern::Exact(word))?);
+            }
+        }
+        if words.is_empty() {
+            // It matches nothing. If it were ignored, a filter on an exact value would vanish.
+            return Ok(Node::Or(Vec::new()));
         }
         let mut nodes = Vec::from_iter(words.iter().cloned().map(Node::Word));
         if words.len() > 1 {
@@ -91,8 +138,7 @@ impl Parser<'_> {
 
     fn fuzzy(&mut self) -> Result<Pattern> {
         let distance = self.scanner.take_while(|byte| byte == b'%').len();
-        let word =
-            if self.scanner.eat("$") { self.parameter()?.into() } else { self.scanner.word() };
+        let word = self.word_or_parameter()?;
         if word.is_empty() || word.len() > MAX_FUZZY_BYTES || distance > 3 {
             return self.scanner.fail("a fuzzy word has one to three % and up to 256 bytes");
         }
@@ -104,42 +150,84 @@ impl Parser<'_> {
     fn wildcard(&mut self) -> Result<Pattern> {
         self.scanner.expect("w")?;
         let quoted = self.scanner.quoted()?;
-        let named = quoted.strip_prefix(b"$").and_then(|name| self.options.parameters.get(name));
-        pattern(pieces(named.map_or(quoted, |value| value), b"*?")?)
+        let pieces = match quoted.strip_prefix(b"$") {
+            Some(name) => pieces(&self.parameter_named(name)?, b"*?")?,
+            None => pieces(quoted, b"*?")?,
+        };
+        pattern(pieces)
     }
 
-    /// What is between the braces of a tag field.
+    /// What follows the opening brace of a tag field.
     pub(super) fn tags(&mut self, field: &Field) -> Result<Node> {
         let mut patterns = Vec::new();
         while patterns.is_empty() || self.scanner.eat("|") {
-            self.scanner.count()?;
-            // Stored tags are trimmed too.
-            let tag = match self.tag()? {
-                Pattern::Exact(tag) => Pattern::Exact(tag.trim_ascii().to_vec()),
-                pattern => pattern,
-            };
-            if tag == Pattern::Exact(Vec::new()) {
-                check_empty([field].into_iter())?;
-            }
-            patterns.push(if field.has(Flag::CaseSensitive) { tag } else { tag.to_lower() });
+            let tag = self.tag()?;
+            patterns.push(self.as_stored(tag, field)?);
+        }
+        self.scanner.expect("}")?;
+        while let Some(tag) = self.tag_after_brace()? {
+            patterns.push(self.as_stored(tag, field)?);
         }
         Ok(Node::Tags { field: field.number, patterns })
     }
 
+    /// Trims a tag and folds its case, as its field does with those of documents.
+    fn as_stored(&mut self, tag: Pattern, field: &Field) -> Result<Pattern> {
+        self.scanner.count()?;
+        let tag = match tag {
+            Pattern::Exact(tag) => Pattern::Exact(tag.trim_ascii().to_vec()),
+            pattern => pattern,
+        };
+        if tag == Pattern::Exact(Vec::new()) {
+            check_empty([field].into_iter())?;
+        }
+        let tag = if field.has(Flag::CaseSensitive) { tag } else { tag.to_lower() };
+        self.expand_by(tag.bytes())?;
+        Ok(tag)
+    }
+
+    /// In dialect 1, a list of tags goes on after its brace: `@g:{a}|b c` is `@g:{a|b c}`.
+    fn tag_after_brace(&mut self) -> Result<Option<Pattern>> {
+        if self.options.dialect > 1 || self.next_token() != Token::Bar {
+            return Ok(None);
+        }
+        let before = self.scanner.rest;
+        self.scanner.expect("|")?;
+        if self.next_token() == Token::Affixed {
+            return self.affixed().map(Some);
+        }
+        let mut words = Vec::new();
+        loop {
+            match self.next_token() {
+                Token::Word => words.push(self.scanner.word()),
+                Token::StopWord if words.is_empty() => {
+                    return Ok(Some(Pattern::Exact(self.scanner.word())));
+                }
+                Token::Number(length) => words.push(self.scanner.take(length).to_vec()),
+                _ => break,
+            }
+            self.scanner.count()?;
+        }
+        if words.is_empty() {
+            self.scanner.rest = before;
+            return Ok(None);
+        }
+        Ok(Some(Pattern::Exact(words.join(&b' '))))
+    }
+
     fn tag(&mut self) -> Result<Pattern> {
-        match self.scanner.peek() {
-            Some(b'"' | b'\'') => return Ok(Pattern::Exact(unescape(self.scanner.quoted()?))),
-            _ if self.scanner.sees("w'") => return self.wildcard(),
-            _ if self.scanner.sees("$") || self.scanner.sees("*$") => return self.affixed(),
-            _ => {}
+        if self.scanner.sees("w'") {
+            return self.wildcard();
+        } else if self.scanner.sees("'") && !self.is_at_string() {
+            // Dialect 1 drops the quotes too.
+            return Ok(Pattern::Exact(unescape_punctuation(self.scanner.quoted()?)));
+        }
+        let rest = self.scanner.rest;
+        if let [b'$' | b'"' | b'\'', ..] = rest.strip_prefix(b"*").unwrap_or(rest) {
+            return self.affixed();
         }
         // Punctuation needs no escape here, unless it would end the tag.
-        let (text, mut is_escaped) = (self.scanner.rest, false);
-        let length = text.iter().position(|byte| {
-            let is_end = b"|{}".contains(byte) && !is_escaped;
-            is_escaped = *byte == b'\\' && !is_escaped;
-            is_end
-        });
+        let length = find_unescaped(rest, b"|{}");
         let Some(text) = length.and_then(|it| self.scanner.rest.split_off(..it)) else {
             return self.scanner.fail("a '{' is not closed");
         };

@@ -1,12 +1,25 @@
 //! The query language: its tree, and the [`parser`] that builds it.
+//!
+//! | module | what it is |
+//! | --- | --- |
+//! | `scanner` | a position in a text, also of an expression |
+//! | `token` | what comes next, and what only separates words |
+//! | `precedence` | how far the operand of an operator reaches |
+//! | `parser` | operators, attributes, parameters and KNN |
+//! | `atoms` | words, tags, ranges, circles and vectors |
+//! | `near` | SLOP and INORDER |
+//! | `options` | the arguments that decide what a query means |
 
 mod atoms;
 mod near;
 mod options;
 mod parser;
+mod precedence;
 mod scanner;
+mod token;
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 pub(crate) use self::parser::{Options, parse};
 pub(crate) use self::scanner::{Scanner, unescape};
@@ -63,7 +76,8 @@ pub(crate) enum Node {
 /// Terms of text fields. They count as one word in a score.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Word {
-    pub(crate) fields: Vec<u16>,
+    /// Shared, because thousands of words may each be searched in a thousand fields.
+    pub(crate) fields: Arc<[u16]>,
     pub(crate) pattern: Pattern,
     /// In fields that are stemmed, the words with this stem match too.
     pub(crate) stem: Option<Vec<u8>>,

@@ -1,17 +1,16 @@
-//! The operators of a query. [`atoms`](super::atoms) has their operands.
-//!
-//! | dialect | binds tightest | then | loosest |
-//! | --- | --- | --- | --- |
-//! | 1 | a run of plain words | `-`, `~`, `@field:`; then `\|` | intersection |
-//! | 2 and later | `-`, `~`, `@field:` | intersection | `\|` |
+//! The operators of a query. [`atoms`](super::atoms) has their operands, and
+//! [`precedence`](super::precedence) decides how far those reach.
 
 use std::collections::BTreeMap;
 use std::mem::replace;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use frostem::Stemmer;
 
+use super::precedence::Operator;
+use super::token::Token;
 use super::{Nearest, Node, Query, Scanner, Target};
 use crate::definition::{Definition, Field, Flag, Type};
 use crate::error::{Result, invalid, shown, unsupported};
@@ -20,8 +19,9 @@ use crate::words::{parse as parse_number, upper};
 
 const MAX_QUERY_BYTES: usize = 1 << 20;
 
-/// The most numbers in all vectors of a query. One parameter may be used many times.
-const MAX_VECTOR_NUMBERS: usize = 1 << 20;
+/// The limit on the terms, patterns and vectors of a query, and on the parameters that they are
+/// made of. A short query can use one large parameter thousands of times.
+const MAX_EXPANDED_BYTES: usize = 8 << 20;
 
 /// The arguments of a search that decide what its query means.
 pub(crate) struct Options {
@@ -41,10 +41,14 @@ pub(super) struct Parser<'a> {
     pub(super) definition: &'a Definition,
     pub(super) options: &'a Options,
     /// The text fields that words refer to here.
-    pub(super) fields: Vec<u16>,
+    pub(super) fields: Arc<[u16]>,
     /// Whether the query has named them.
     pub(super) names_fields: bool,
-    parameter_bytes: usize,
+    /// The last token that was looked at, after the number of bytes that were left there.
+    pub(super) peeked: Option<(usize, Token)>,
+    /// How many names of fields have been read.
+    named_fields: usize,
+    expanded_bytes: usize,
 }
 
 /// Parses a query for an index.
@@ -52,11 +56,25 @@ pub(crate) fn parse(text: &[u8], definition: &Definition, options: &Options) -> 
     if text.len() > MAX_QUERY_BYTES {
         return invalid(format!("the query is longer than {MAX_QUERY_BYTES} bytes"));
     }
-    let (scanner, fields) = (Scanner::new(text), options.text_fields.clone());
-    let mut parser =
-        Parser { scanner, definition, options, fields, names_fields: false, parameter_bytes: 0 };
-    let mut filter = if parser.is_at_operand() { parser.expression()? } else { Node::Ignored };
+    let mut parser = Parser {
+        scanner: Scanner::new(text),
+        definition,
+        options,
+        fields: options.text_fields.as_slice().into(),
+        names_fields: false,
+        peeked: None,
+        named_fields: 0,
+        expanded_bytes: 0,
+    };
+    if parser.next_token() == Token::End && parser.scanner.rest.is_empty() {
+        return Ok(Query { filter: Node::Ignored, nearest: None });
+    }
+    let mut filter = parser.expression(Operator::Group)?;
     let nearest = parser.scanner.eat("=>").then(|| parser.nearest()).transpose()?;
+    if nearest.is_some() && filter == Node::Ignored {
+        // Stop words narrow KNN no more than they narrow an intersection.
+        filter = Node::All;
+    }
     if parser.scanner.peek().is_some() {
         return parser.scanner.expected("a word, a field or the end");
     }
@@ -67,48 +85,48 @@ pub(crate) fn parse(text: &[u8], definition: &Definition, options: &Options) -> 
 }
 
 impl<'a> Parser<'a> {
-    fn expression(&mut self) -> Result<Node> {
-        match self.options.dialect {
-            1 => self.intersection(|parser| parser.union(Parser::unary)),
-            _ => self.union(|parser| parser.intersection(Parser::unary)),
+    /// The operand of an operator, as far as it reaches.
+    fn expression(&mut self, of: Operator) -> Result<Node> {
+        let dialect = self.options.dialect;
+        let named_before = self.named_fields;
+        let mut node = self.unary(of)?;
+        while let Some(join) = of.extended_by(self.next_token(), dialect) {
+            let mut children = vec![node];
+            while of.extended_by(self.next_token(), dialect) == Some(join) {
+                let is_text_union = self.scanner.eat("|")
+                    && children.len() > 1
+                    && self.named_fields == named_before
+                    && self.next_token() != Token::Field;
+                let operator = if is_text_union { Operator::TextUnion } else { join };
+                children.push(self.expression(operator)?);
+            }
+            node =
+                Node::joined(children, if join == Operator::Union { Node::Or } else { Node::And });
         }
+        Ok(node)
     }
 
-    fn union(&mut self, operand: fn(&mut Self) -> Result<Node>) -> Result<Node> {
-        let mut children = vec![operand(self)?];
-        while self.scanner.eat("|") {
-            children.push(operand(self)?);
-        }
-        Ok(Node::joined(children, Node::Or))
-    }
-
-    fn intersection(&mut self, operand: fn(&mut Self) -> Result<Node>) -> Result<Node> {
-        let mut children = vec![operand(self)?];
-        while self.is_at_operand() {
-            children.push(operand(self)?);
-        }
-        Ok(Node::joined(children, Node::And))
-    }
-
-    /// Skips punctuation that only separates words, and says whether an operand follows.
-    fn is_at_operand(&mut self) -> bool {
-        self.scanner.skip_separators(b".,!?&#^+/`");
-        let begins = |byte: u8| is_in_word(byte) || b"\\(-~@*\"'%$".contains(&byte);
-        self.scanner.peek().is_some_and(begins)
-    }
-
-    fn unary(&mut self) -> Result<Node> {
-        if !self.is_at_operand() {
+    fn unary(&mut self, of: Operator) -> Result<Node> {
+        let token = self.next_token();
+        if let Token::Bar | Token::End = token {
             return self.scanner.expected("a word, a field or '('");
         }
         self.scanner.enter()?;
-        let node = if self.scanner.eat("-") {
-            self.unary()?.wrapped(Node::Not)
-        } else if self.scanner.eat("~") {
-            self.unary()?.wrapped(Node::Optional)
-        } else {
-            let operand = self.operand()?;
-            self.attributes(operand)?
+        let node = match token {
+            Token::Minus => {
+                self.scanner.expect("-")?;
+                self.expression(Operator::Not)?.wrapped(Node::Not)
+            }
+            Token::Tilde => {
+                self.scanner.expect("~")?;
+                self.expression(Operator::Optional)?.wrapped(Node::Optional)
+            }
+            // Attributes then belong to the whole clause, and end it.
+            _ if of == Operator::Field && self.options.dialect > 1 => self.operand()?,
+            _ => {
+                let operand = self.operand()?;
+                self.attributes(operand)?
+            }
         };
         self.scanner.leave();
         Ok(node)
@@ -116,7 +134,7 @@ impl<'a> Parser<'a> {
 
     fn operand(&mut self) -> Result<Node> {
         if self.scanner.eat("(") {
-            let inner = self.expression()?;
+            let inner = self.expression(Operator::Group)?;
             return self.scanner.expect(")").map(|()| inner);
         } else if self.scanner.eat("ismissing(") {
             self.scanner.expect("@")?;
@@ -128,16 +146,22 @@ impl<'a> Parser<'a> {
         } else if self.scanner.eat("@") {
             return self.clause();
         }
+        match self.next_token() {
+            Token::Word | Token::Number(_) if self.options.dialect == 1 => self.run_of_words(),
+            _ => self.text(),
+        }
+    }
+
+    /// The words that are one operand in dialect 1. Only the first two may be numbers.
+    fn run_of_words(&mut self) -> Result<Node> {
         let mut words = vec![self.text()?];
-        while self.options.dialect == 1 && self.is_at_plain_word() {
+        if let Token::Number(_) = self.next_token() {
+            words.push(self.text()?);
+        }
+        while self.next_token() == Token::Word {
             words.push(self.text()?);
         }
         Ok(Node::joined(words, Node::And))
-    }
-
-    fn is_at_plain_word(&mut self) -> bool {
-        self.scanner.skip_separators(b"");
-        self.scanner.peek().is_some_and(is_in_word) && !self.scanner.sees("ismissing(")
     }
 
     /// What follows `@`.
@@ -153,33 +177,37 @@ impl<'a> Parser<'a> {
                 fields.extend((!fields.contains(&other.number)).then_some(other.number));
             }
             self.scanner.expect(":")?;
-            fields.retain(|number| self.options.text_fields.contains(number));
-            let outer = (replace(&mut self.fields, fields), replace(&mut self.names_fields, true));
-            let inner = self.unary();
-            (self.fields, self.names_fields) = outer;
+            // Inside another field's operand, only the fields that both name are left.
+            fields.retain(|number| self.fields.contains(number));
+            let outer_fields = replace(&mut self.fields, fields.into());
+            let outer_names_fields = replace(&mut self.names_fields, true);
+            let inner = self.expression(Operator::Field);
+            self.fields = outer_fields;
+            self.names_fields = outer_names_fields;
             return inner;
         }
         if field.kind == Type::Numeric && !self.scanner.sees(":") {
             return self.comparison(field.number);
         }
         self.scanner.expect(":")?;
-        let (open, close) = if let Type::Tag { .. } = field.kind { ("{", "}") } else { ("[", "]") };
+        let open = if let Type::Tag { .. } = field.kind { "{" } else { "[" };
         if !self.scanner.eat(open) {
             let (kind, name) = (field.kind.name(), shown(&field.name));
             return self.scanner.expected(&format!("'{open}' after the {kind} field {name}"));
         }
         let node = match field.kind {
-            Type::Tag { .. } => self.tags(field)?,
+            Type::Tag { .. } => return self.tags(field),
             Type::Geo => self.circle(field.number)?,
             Type::Vector(_) => self.ball(field)?,
             Type::Numeric | Type::Text { .. } => self.range(field.number)?,
         };
-        self.scanner.expect(close).map(|()| node)
+        self.scanner.expect("]").map(|()| node)
     }
 
     /// The name of a field. One with NOINDEX has no entries, so it matches nothing, as in Redis.
     fn field(&mut self) -> Result<&'a Field> {
         let name = self.scanner.name()?;
+        self.named_fields += 1;
         match self.definition.field(&name) {
             Some(field) => Ok(field),
             None => self.scanner.fail(format!("Unknown field {}", shown(name))),
@@ -195,7 +223,7 @@ impl<'a> Parser<'a> {
                 ("SLOP", _) => slop = Some(number(&name, &value)?),
                 ("INORDER", _) => in_order = Some(boolean(&name, &value)?),
                 ("YIELD_DISTANCE_AS", Node::Ball { target, .. }) => {
-                    target.alias = Some(alias(&value))
+                    target.alias = Some(self.alias(&value)?)
                 }
                 // The result is exact.
                 ("EPSILON", Node::Ball { .. }) => _ = number::<f64>(&name, &value)?,
@@ -214,7 +242,10 @@ impl<'a> Parser<'a> {
     }
 
     fn attribute_list(&mut self) -> Result<Vec<(String, Bytes)>> {
-        let (before, mut list) = (self.scanner.rest, Vec::new());
+        // In dialect 1, a closing quote may come first.
+        self.next_token();
+        let before = self.scanner.rest;
+        let mut list = Vec::new();
         if !(self.scanner.eat("=>") && self.scanner.eat("{")) {
             self.scanner.rest = before;
             return Ok(list);
@@ -250,7 +281,7 @@ impl<'a> Parser<'a> {
         let mut nearest = Nearest { target, count, width: None, is_exact: false };
         for (name, value) in options.into_iter().chain(self.attribute_list()?) {
             match (name.as_str(), upper(&value).as_str()) {
-                ("AS" | "YIELD_DISTANCE_AS", _) => nearest.target.alias = Some(alias(&value)),
+                ("AS" | "YIELD_DISTANCE_AS", _) => nearest.target.alias = Some(self.alias(&value)?),
                 ("EF_RUNTIME", _) => nearest.width = Some(number(&name, &value)?),
                 ("HYBRID_POLICY", "ADHOC_BF") => nearest.is_exact = true,
                 // The graph applies the filter while it is searched, in one batch.
@@ -268,20 +299,43 @@ impl<'a> Parser<'a> {
             return self.scanner.fail(format!("{} is no VECTOR field", shown(&field.name)));
         };
         self.scanner.expect("$")?;
-        Ok(Target { field: field.number, vector: space.decode(&self.parameter()?)?, alias: None })
+        let vector = space.decode(&self.parameter()?)?;
+        self.expand_by(size_of_val(vector.as_slice()))?;
+        Ok(Target { field: field.number, vector, alias: None })
+    }
+
+    /// The name that a value gives to a distance.
+    fn alias(&mut self, value: &[u8]) -> Result<String> {
+        let alias = String::from_utf8_lossy(value).into_owned();
+        self.expand_by(alias.len())?;
+        Ok(alias)
     }
 
     /// The value of the parameter whose name follows `$`.
     pub(super) fn parameter(&mut self) -> Result<Bytes> {
         let name = self.scanner.name()?;
-        let Some(value) = self.options.parameters.get(name.as_bytes()) else {
+        self.parameter_named(name.as_bytes())
+    }
+
+    pub(super) fn parameter_named(&mut self, name: &[u8]) -> Result<Bytes> {
+        let Some(value) = self.options.parameters.get(name) else {
             return invalid(format!("No such parameter {}", shown(name)));
         };
-        self.parameter_bytes = self.parameter_bytes.saturating_add(value.len());
-        if self.parameter_bytes > MAX_VECTOR_NUMBERS * size_of::<f32>() {
-            return invalid("the query uses more than 4 MiB of parameters");
-        }
+        // Each use reads all of it, even if only a number is kept.
+        self.expand_by(value.len())?;
         Ok(value.clone())
+    }
+
+    /// Counts bytes against [`MAX_EXPANDED_BYTES`].
+    pub(super) fn expand_by(&mut self, bytes: usize) -> Result<()> {
+        self.expanded_bytes = self.expanded_bytes.saturating_add(bytes);
+        if self.expanded_bytes > MAX_EXPANDED_BYTES {
+            return invalid(format!(
+                "the query takes more than {MAX_EXPANDED_BYTES} bytes with its parameters put in; \
+                 use fewer or shorter words, patterns and vectors"
+            ));
+        }
+        Ok(())
     }
 
     /// A number or a name, or a parameter in its place.
@@ -307,10 +361,6 @@ fn boolean(of: &str, value: &[u8]) -> Result<bool> {
         "FALSE" | "0" => Ok(false),
         _ => invalid(format!("{of}: {} is neither true nor false", shown(value))),
     }
-}
-
-fn alias(value: &[u8]) -> String {
-    String::from_utf8_lossy(value).into_owned()
 }
 
 impl Node {

@@ -1,7 +1,7 @@
 //! Reading the text of a query or an expression.
 
 use crate::error::{Error, Result, shown};
-use crate::text::{take_word, wide_separator};
+use crate::text::{is_in_word, take_word};
 
 /// The most parentheses and operators inside each other.
 const MAX_DEPTH: usize = 64;
@@ -12,14 +12,14 @@ const MAX_PARTS: usize = 16_384;
 /// A position in a text.
 pub(crate) struct Scanner<'a> {
     pub(crate) rest: &'a [u8],
-    length: usize,
+    text: &'a [u8],
     depth: usize,
     parts: usize,
 }
 
 impl<'a> Scanner<'a> {
     pub(crate) fn new(text: &'a [u8]) -> Scanner<'a> {
-        Scanner { rest: text, length: text.len(), depth: 0, parts: 0 }
+        Scanner { rest: text, text, depth: 0, parts: 0 }
     }
 
     /// The next byte after any whitespace.
@@ -45,6 +45,10 @@ impl<'a> Scanner<'a> {
 
     pub(crate) fn take_while(&mut self, belongs: impl Fn(u8) -> bool) -> &'a [u8] {
         let length = self.rest.iter().take_while(|byte| belongs(**byte)).count();
+        self.take(length)
+    }
+
+    pub(super) fn take(&mut self, length: usize) -> &'a [u8] {
         self.rest.split_off(..length).unwrap_or_default()
     }
 
@@ -53,13 +57,14 @@ impl<'a> Scanner<'a> {
         take_word(&mut self.rest)
     }
 
-    /// Skips blanks, these bytes, and the punctuation beyond ASCII that separates words.
-    pub(crate) fn skip_separators(&mut self, also: &[u8]) {
-        loop {
-            self.take_while(|it| it.is_ascii_whitespace() || also.contains(&it));
-            let Some(length) = wide_separator(self.rest) else { return };
-            self.rest = self.rest.get(length..).unwrap_or_default();
-        }
+    /// Whether the byte before the position belongs to a word.
+    pub(super) fn is_after_word(&self) -> bool {
+        let before = self.text.get(..self.offset()).unwrap_or_default();
+        before.last().copied().is_some_and(is_in_word)
+    }
+
+    fn offset(&self) -> usize {
+        self.text.len() - self.rest.len()
     }
 
     /// Takes a name, which must be next.
@@ -71,15 +76,10 @@ impl<'a> Scanner<'a> {
 
     /// Takes a string whose opening quote is next. Its escapes stay.
     pub(crate) fn quoted(&mut self) -> Result<&'a [u8]> {
-        let (quote, mut is_escaped) = (self.rest.split_off_first(), false);
-        let length = self.rest.iter().position(|byte| {
-            let is_end = Some(byte) == quote && !is_escaped;
-            is_escaped = *byte == b'\\' && !is_escaped;
-            is_end
-        });
-        let Some(length) = length else { return self.fail("a quote is not closed") };
-        let text = self.rest.split_off(..length).unwrap_or_default();
-        self.rest.split_off_first();
+        let Some((text, rest)) = split_quoted(self.rest) else {
+            return self.fail("a quote is not closed");
+        };
+        self.rest = rest;
         Ok(text)
     }
 
@@ -113,8 +113,36 @@ impl<'a> Scanner<'a> {
     }
 
     pub(crate) fn fail<T>(&self, why: impl Into<String>) -> Result<T> {
-        Err(Error::Syntax { offset: self.length - self.rest.len(), why: why.into() })
+        Err(Error::Syntax { offset: self.offset(), why: why.into() })
     }
+}
+
+/// What is between the quote that a text starts with and its match, and what follows that.
+pub(super) fn split_quoted(text: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (quote, inside) = text.split_first()?;
+    let length = find_unescaped(inside, &[*quote])?;
+    Some((inside.get(..length)?, inside.get(length + 1..)?))
+}
+
+/// The position of the first of these bytes that no backslash escapes.
+pub(super) fn find_unescaped(text: &[u8], wanted: &[u8]) -> Option<usize> {
+    let mut is_escaped = false;
+    text.iter().position(|byte| {
+        let is_found = wanted.contains(byte) && !is_escaped;
+        is_escaped = *byte == b'\\' && !is_escaped;
+        is_found
+    })
+}
+
+/// A value without the backslashes before punctuation and blanks. That of `C:\dir` stays.
+pub(super) fn unescape_punctuation(text: &[u8]) -> Vec<u8> {
+    let needs_escape = |byte: &u8| byte.is_ascii_punctuation() || byte.is_ascii_whitespace();
+    let mut bytes = text.iter().copied().peekable();
+    std::iter::from_fn(|| match bytes.next()? {
+        b'\\' => Some(bytes.next_if(needs_escape).unwrap_or(b'\\')),
+        other => Some(other),
+    })
+    .collect()
 }
 
 /// A string without the backslashes of its escapes.

@@ -89,7 +89,7 @@ impl Run<'_> {
         within: &RoaringBitmap,
         visit: &mut dyn FnMut(&Field, u32, u8),
     ) -> Result<()> {
-        for number in &word.fields {
+        for number in word.fields.iter() {
             let field = self.index.definition.numbered(*number)?;
             let (within, found) =
                 (self.unexpired(*number, within), &mut |id, n| visit(field, id, n));

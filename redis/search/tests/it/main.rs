@@ -9,4 +9,6 @@ mod queries;
 #[cfg(test)]
 mod support;
 #[cfg(test)]
+mod syntax;
+#[cfg(test)]
 mod vectors;
