@@ -11,7 +11,7 @@ use crate::definition::{Definition, Flag, Type};
 use crate::error::{Result, invalid, shown, unsupported};
 use crate::limits::MAX_RESULTS;
 use crate::part::{Cell, Hit};
-use crate::query::{self, Node, Options, Query};
+use crate::query::{self, Node, Options, Query, Restrictions};
 use crate::words::{Words, named};
 
 /// The most fields that one search may return or load.
@@ -165,9 +165,13 @@ impl Search {
             in_order: false,
         };
         let mut has_content = true;
+        let mut restrictions = Restrictions::default();
         while let Some(option) = words.keyword() {
             match (&mut self.purpose, option.as_str()) {
                 _ if options.take(&option, words, definition)? => {}
+                (Purpose::Search, "FILTER") => restrictions.add_range(words, definition)?,
+                (Purpose::Search, "GEOFILTER") => restrictions.add_circle(words, definition)?,
+                (_, "INKEYS") => restrictions.set_keys(words)?,
                 (_, "TIMEOUT") => {
                     let milliseconds: u32 = words.number(&option)?;
                     self.timeout =
@@ -187,6 +191,7 @@ impl Search {
         }
         self.dialect = options.dialect;
         self.query = query::parse(text, definition, &options)?;
+        restrictions.narrow(&mut self.query);
         self.complete(definition, has_content)
     }
 

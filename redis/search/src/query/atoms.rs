@@ -5,12 +5,12 @@ use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use super::parser::Parser;
 use super::scanner::{find_unescaped, unescape_punctuation};
 use super::token::Token;
-use super::{Near, Node, Word};
+use super::{CIRCLE, Near, Node, Word};
 use crate::definition::{Field, Flag};
 use crate::error::{Result, invalid, shown};
-use crate::geo::{Place, UNITS};
+use crate::geo::Place;
 use crate::text::{self, Pattern, Piece};
-use crate::words::{named, parse_double, upper};
+use crate::words::parse_double;
 
 /// The longest word that may be matched fuzzily. The cost grows with its square.
 const MAX_FUZZY_BYTES: usize = 256;
@@ -278,15 +278,11 @@ impl Parser<'_> {
 
     /// What is between the brackets of a geo field.
     pub(super) fn circle(&mut self, field: u16) -> Result<Node> {
-        let (centre, radius) = (Place::new(self.double()?, self.double()?), self.double()?);
-        match (centre, named(&UNITS, &upper(&self.value()?))) {
-            (Some(centre), Some(unit)) if radius >= 0.0 => {
-                Ok(Node::Circle { field, centre, metres: radius * unit })
-            }
-            _ => {
-                self.scanner.fail("expected a longitude, a latitude, a radius and m, km, mi or ft")
-            }
-        }
+        let centre = Place::new(self.double()?, self.double()?);
+        let radius = self.double()?;
+        let unit = self.value()?;
+        let circle = centre.and_then(|centre| Node::circle(field, centre, radius, &unit));
+        circle.map_or_else(|| self.scanner.fail(format!("expected {CIRCLE}")), Ok)
     }
 
     /// What is between the brackets of a vector field.

@@ -8,7 +8,7 @@
 //! | `parser` | operators, attributes, parameters and KNN |
 //! | `atoms` | words, tags, ranges, circles and vectors |
 //! | `near` | SLOP and INORDER |
-//! | `options` | the arguments that decide what a query means |
+//! | `options` | the arguments that decide what a query means, or that narrow it |
 
 mod atoms;
 mod near;
@@ -21,10 +21,14 @@ mod token;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
+pub(crate) use self::options::Restrictions;
 pub(crate) use self::parser::{Options, parse};
 pub(crate) use self::scanner::{Scanner, unescape};
-use crate::geo::Place;
+use crate::geo::{Place, UNITS};
 use crate::text::Pattern;
+use crate::words::{named, upper};
 
 /// A parsed query.
 #[derive(Debug)]
@@ -65,6 +69,8 @@ pub(crate) enum Node {
         target: Target,
         radius: f64,
     },
+    /// The documents with these keys.
+    Keys(Vec<Bytes>),
     And(Vec<Node>),
     Or(Vec<Node>),
     Not(Box<Node>),
@@ -112,7 +118,16 @@ pub(crate) struct Nearest {
     pub(crate) is_exact: bool,
 }
 
+/// What a circle is made of, for errors.
+const CIRCLE: &str = "a longitude, a latitude, a radius and m, km, mi or ft";
+
 impl Node {
+    /// `None` if the radius is negative or the unit is unknown.
+    fn circle(field: u16, centre: Place, radius: f64, unit: &[u8]) -> Option<Node> {
+        let metres = radius * named(&UNITS, &upper(unit))?;
+        (metres >= 0.0).then_some(Node::Circle { field, centre, metres })
+    }
+
     pub(crate) fn children(&self) -> &[Node] {
         match self {
             Node::And(children) | Node::Or(children) => children,

@@ -5,9 +5,10 @@
 
 use std::ops::Bound;
 
+use bytes::Bytes;
 use neokv_encoding::double::{decode_key, encode_key};
 use neokv_encoding::key::prefix_end;
-use neokv_encoding::search::{Entries, Kind, POSTINGS_PER_BLOCK, Summary};
+use neokv_encoding::search::{Entries, Kind, POSTINGS_PER_BLOCK, Summary, decode_id};
 use roaring::RoaringBitmap;
 
 use super::Run;
@@ -45,6 +46,7 @@ impl Run<'_> {
                 }
             }
             Node::Word(word) => self.each_occurrence(word, within, &mut |_, id, n| add(id, n))?,
+            Node::Keys(keys) => return Ok(self.with_keys(keys)? & within),
             Node::Near(near) => return self.near(near, within),
             Node::Tags { field, patterns } => {
                 let within = self.unexpired(*field, within);
@@ -80,6 +82,18 @@ impl Run<'_> {
             left = Some(self.matches(child, left.as_ref().unwrap_or(within))?);
         }
         Ok(left.unwrap_or_default())
+    }
+
+    /// The documents that have these keys, in any slot.
+    fn with_keys(&self, keys: &[Bytes]) -> Result<RoaringBitmap> {
+        let mut found = RoaringBitmap::new();
+        for key in keys {
+            self.spend(16)?;
+            if let Some(row) = self.rows.get(&self.index.keys.of(Kind::Key, key))? {
+                found.insert(decode_id(&row)?);
+            }
+        }
+        Ok(found)
     }
 
     /// Visits each field, document and frequency of the terms that count as a word.

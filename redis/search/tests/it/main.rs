@@ -7,6 +7,8 @@ mod model;
 #[cfg(test)]
 mod queries;
 #[cfg(test)]
+mod restrictions;
+#[cfg(test)]
 mod support;
 #[cfg(test)]
 mod syntax;
