@@ -222,7 +222,11 @@ impl Search {
 
     fn add_columns(&mut self, mut words: Words<'_>) -> Result<()> {
         while !words.is_empty() {
-            let source = words.text("RETURN")?.trim_start_matches('@');
+            let mut source = words.text("RETURN")?;
+            // Only LOAD takes `@` as a mark. In RETURN it is part of a name, as in `@timestamp`.
+            if let Purpose::Aggregate(_) = self.purpose {
+                source = source.trim_start_matches('@');
+            }
             let name = if words.eat("AS") { words.text("AS")? } else { source };
             self.add_column(source, name)?;
         }
@@ -249,6 +253,8 @@ impl Search {
             if let Type::Vector(_) = field.kind {
                 return invalid(format!("SORTBY: {} is a vector; name a distance", shown(name)));
             }
+            // Redis returns it before the rest of the document, also of a JSON one.
+            implied.push(name.clone());
         }
         if let Purpose::Aggregate(pipeline) = &self.purpose {
             for name in pipeline.inputs()? {

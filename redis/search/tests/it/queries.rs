@@ -156,6 +156,23 @@ fn results_are_sorted_paged_and_projected() {
 }
 
 #[test]
+fn a_whole_document_comes_after_the_field_that_it_is_sorted_by() {
+    let mut store = Store::new("ON JSON SCHEMA $.n AS n NUMERIC");
+    store.set("a", &[("$", r#"{"n":5}"#), ("$.n", "5")]);
+    assert_eq!(store.search("*", "SORTBY n"), r#"[1 a [n=5 $={"n":5}]]"#);
+    assert_eq!(store.search("*", "SORTBY n RETURN 1 $"), r#"[1 a [$={"n":5}]]"#);
+    let expected = "[1 b [price=20.5 title=Red hat body=for the runner who runs]]";
+    assert_eq!(shop().search("runner", "SORTBY price"), expected);
+}
+
+#[test]
+fn an_at_sign_in_return_is_part_of_the_name() {
+    let mut store = Store::new("SCHEMA n NUMERIC");
+    store.set("a", &[("n", "1"), ("@timestamp", "2")]);
+    assert_eq!(store.search("*", "RETURN 2 @n @timestamp"), "[1 a [@timestamp=2]]");
+}
+
+#[test]
 fn a_score_is_bm25() {
     // Four documents with 11 words. "hat" is in two: once at weight 2 among five words, and once
     // among two.
