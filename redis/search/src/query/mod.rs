@@ -138,6 +138,30 @@ impl Node {
         }
     }
 
+    /// How many levels it has, itself included.
+    pub(crate) fn depth(&self) -> usize {
+        1 + self.children().iter().map(Node::depth).max().unwrap_or(0)
+    }
+
+    /// About how much memory it and all below it take.
+    fn bytes(&self) -> usize {
+        let owned = match self {
+            Node::Word(word) => word.bytes(),
+            Node::Near(near) => {
+                let words = near.words.iter().flatten();
+                let copies: usize = words.map(|word| size_of::<Word>() + word.bytes()).sum();
+                size_of_val(near.words.as_slice()) + copies
+            }
+            Node::Tags { patterns, .. } => {
+                patterns.iter().map(|it| size_of::<Pattern>() + it.bytes()).sum()
+            }
+            Node::Ball { target, .. } => target.bytes(),
+            Node::Keys(keys) => size_of_val(keys.as_slice()),
+            other => other.children().iter().map(Node::bytes).sum(),
+        };
+        size_of::<Node>() + owned
+    }
+
     /// It and all below it, except what is negated.
     pub(crate) fn positive_nodes(&self) -> Vec<&Node> {
         let children = if matches!(self, Node::Not(_)) { &[] } else { self.children() };
@@ -145,7 +169,27 @@ impl Node {
     }
 }
 
+impl Word {
+    /// The memory of its terms.
+    fn bytes(&self) -> usize {
+        self.pattern.bytes() + self.stem.as_ref().map_or(0, Vec::len)
+    }
+}
+
+impl Target {
+    /// The memory of its vector and its name.
+    fn bytes(&self) -> usize {
+        size_of_val(self.vector.as_slice()) + self.alias.as_ref().map_or(0, String::len)
+    }
+}
+
 impl Query {
+    /// About how much memory it takes, besides the arguments that it was parsed from. With its
+    /// parameters put in, that can be a thousand times their size.
+    pub(crate) fn bytes(&self) -> usize {
+        self.filter.bytes() + self.nearest.as_ref().map_or(0, |it| it.target.bytes())
+    }
+
     /// The words that count in a score.
     pub(crate) fn scored_words(&self) -> Vec<&Word> {
         let nodes = self.filter.positive_nodes().into_iter();

@@ -120,6 +120,7 @@ impl Search {
         if let Purpose::Info = self.purpose {
             return Ok(run.info());
         }
+        run.check_bytes(self.query.bytes())?;
         let found = run.matches(&self.query.filter, &run.universe)?;
         let (total, mut hits) = run.rank(found, statistics)?;
         // Only the part that covers everything knows which hits the page skips.

@@ -19,7 +19,10 @@ const K1: f64 = 1.2;
 const B: f64 = 0.75;
 
 /// What a document takes in memory while it is scored.
-const BYTES_PER_DOCUMENT: usize = 96;
+const BYTES_PER_DOCUMENT: usize = 56;
+
+/// What it takes on top of that for each level of the query, which has its own sums.
+const BYTES_PER_LEVEL: usize = 40;
 
 pub(super) type Scores = HashMap<u32, f64>;
 
@@ -53,7 +56,8 @@ impl Run<'_> {
             return Ok(Scores::new());
         }
         let count = usize::try_from(ids.len()).unwrap_or(usize::MAX);
-        self.check_bytes(count.saturating_mul(BYTES_PER_DOCUMENT))?;
+        let each = BYTES_PER_DOCUMENT + BYTES_PER_LEVEL * self.search.query.filter.depth();
+        self.check_bytes(count.saturating_mul(each))?;
         let own = if totals.is_none() { self.statistics()? } else { Part::default() };
         let totals = totals.unwrap_or(&own);
         let mut sizes = HashMap::new();

@@ -235,3 +235,22 @@ fn a_query_is_bounded_after_its_parameters_are_put_in() {
         }
     }
 }
+
+#[test]
+fn a_parsed_query_and_the_sums_of_its_levels_count_as_memory() {
+    let store = combinations();
+    let nested = format!("{}foo{}", "(foo ".repeat(50), ")".repeat(50));
+    let patterns = "w'$p' ".repeat(50);
+    for (query, fits) in
+        [("foo w'$p'", true), ("foo foo", true), (&nested, false), (&patterns, false)]
+    {
+        let mut arguments = vec![Bytes::from(query.to_owned())];
+        arguments.extend(words(&format!("PARAMS 2 p {}", "?".repeat(4000))));
+        let search = Search::parse(store.index.definition(), &arguments).unwrap();
+        let part = search.run(&store.scope(ALL).limited(1 << 20, &|| false), None);
+        match part {
+            Ok(_) => assert!(fits, "{query}"),
+            Err(error) => assert!(!fits && error.to_string().contains("more than 1048576 bytes")),
+        }
+    }
+}
