@@ -59,6 +59,12 @@ pub const LIBRARIES: &str = "library";
 /// A namespace's section of search indexes: the arguments of FT.CREATE, by the index's name.
 pub const INDEXES: &str = "index";
 
+/// A namespace's section of the indexes' other names: the name of an index, by its alias.
+pub const ALIASES: &str = "index-alias";
+
+/// A namespace's section of what [`INDEXES`] had before FT.ALTER, until the backfill is complete.
+pub const FORMER_INDEXES: &str = "index-former";
+
 /// The entry of [`Catalog::history`].
 const HISTORY: &str = "backup/history";
 
@@ -285,6 +291,8 @@ impl Catalog {
         self.global.retain(|name, _| name != HISTORY && !name.starts_with(FEED_START));
         for namespace in Vec::from_iter(self.namespaces()) {
             self.clear(namespace, EXPORT);
+            // A restored index needs its backfill anyway.
+            self.clear(namespace, FORMER_INDEXES);
         }
         self
     }

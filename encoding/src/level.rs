@@ -21,6 +21,7 @@
 //! | 8 | packed collections, Region locks, and search indexes |
 //! | 9 | rank indexes of sets and hashes, and uniform random draws |
 //! | | changes of the catalog and of namespaces wait for the leases of the stores |
+//! | | aliases of search indexes, FT.ALTER and FT.TAGVALS |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -153,6 +154,10 @@ pub const BINDING_CHANGES: u32 = 9;
 
 /// From this level on, a search sees all Regions at one instant, and a move waits for the backfill.
 pub const SEARCH_PINS: u32 = 9;
+
+/// From this level on, every store knows the aliases of search indexes, keeps the former schema of
+/// an altered one, and lists tags.
+pub const SEARCH_CHANGES: u32 = 9;
 
 /// What `--version` prints after a program's name.
 #[doc(hidden)]

@@ -15,10 +15,11 @@
 //! every acknowledged change. Otherwise the store serves no keys, and refuses users.
 //! `cluster::catalog` renews the lease.
 //!
-//! Besides settings and users it holds the libraries of [`functions`], search [`indexes`], and the
-//! namespaces that a cut-over has put behind a [`fence`]. Its keeper also hands out
-//! [`timestamps`].
+//! Besides settings and users it holds the libraries of [`functions`], search [`indexes`] with
+//! their [`aliases`], and the namespaces that a cut-over has put behind a [`fence`]. Its keeper
+//! also hands out [`timestamps`].
 
+pub(crate) mod aliases;
 pub mod fence;
 pub(crate) mod functions;
 pub(crate) mod indexes;

@@ -219,7 +219,7 @@ impl Node {
         self.tasks.push(task::spawn(feeds::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(park::watch_leaders(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
-        self.tasks.push(task::spawn(search::indexer::run(Arc::clone(context), stop())));
+        self.tasks.push(task::spawn(search::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(sweeper::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(keeper::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(poller::run(Arc::clone(context), stop())));

@@ -228,6 +228,8 @@ impl Definition {
             if words.is_empty() {
                 break;
             }
+            // `Definition::altered` puts these words before the fields that it adds.
+            words.eat_schema_add();
         }
         Ok(())
     }

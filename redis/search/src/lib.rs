@@ -19,11 +19,11 @@
 //! | `error`, `limits`, `words` | errors, limits, and reading arguments |
 //! | `source`, `keys` | the caller's rows and documents, and the keys of index rows |
 //! | `text`, `geo`, `vector` | words and patterns; positions; distances, codes and the graph |
-//! | `definition` | FT.CREATE |
+//! | `definition`, `alter` | FT.CREATE and FT.ALTER |
 //! | `extract` | what is indexed of a document |
 //! | `index` | updates, the backfill, and a check of all rows |
 //! | `query` | the query language |
-//! | `part` | one store's result |
+//! | `figures`, `part` | one store's sizes and counts, and its result |
 //! | `aggregate` | the steps of FT.AGGREGATE |
 //! | `search` | the arguments of FT.SEARCH and FT.AGGREGATE |
 //! | `run` | matching, scoring and ranking |
@@ -38,9 +38,11 @@
 //! * Any change to what is indexed of a document needs a new [`VERSION`].
 
 mod aggregate;
+mod alter;
 mod definition;
 mod error;
 mod extract;
+mod figures;
 mod geo;
 mod index;
 mod info;
@@ -59,6 +61,7 @@ mod words;
 pub use definition::Definition;
 pub use error::{Error, Result};
 pub use index::Index;
+pub use info::{Facts, Usage};
 pub use part::Part;
 pub use reply::Table;
 pub use run::Scope;

@@ -7,6 +7,7 @@ use neokv_resp::Reply;
 use prost::Message;
 
 use crate::error::{Result, corrupt};
+use crate::figures::Figures;
 
 /// What a result takes in memory besides its bytes.
 const OVERHEAD: usize = 96;
@@ -40,6 +41,8 @@ pub struct Part {
     pub(crate) uses_graph: bool,
     #[prost(uint64, tag = "11")]
     pub(crate) backlog: u64,
+    #[prost(message, optional, tag = "20")]
+    pub(crate) figures: Option<Figures>,
 }
 
 impl Part {

@@ -57,6 +57,8 @@ pub(crate) enum Purpose {
     Aggregate(Pipeline),
     /// Counts, and needs no backfill.
     Info,
+    /// Lists the tags of this field.
+    Tags(u16),
 }
 
 /// A parsed search of one index.

@@ -21,6 +21,16 @@ impl<'a> Words<'a> {
         is_next && self.0.split_off_first().is_some()
     }
 
+    /// Takes the next words if they are SCHEMA ADD. No field starts so, because ADD is no type.
+    pub(crate) fn eat_schema_add(&mut self) -> bool {
+        let mut rest = Words(self.0);
+        let is_next = rest.eat("SCHEMA") && rest.eat("ADD");
+        if is_next {
+            self.0 = rest.0;
+        }
+        is_next
+    }
+
     /// Takes an argument of the option `of`.
     pub(crate) fn word(&mut self, of: &str) -> Result<&'a Bytes> {
         self.0.split_off_first().map_or_else(|| invalid(format!("{of} lacks an argument")), Ok)

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use neokv_encoding::audit::{Actor, Record};
-use neokv_encoding::catalog::{Catalog, INDEXES, LIBRARIES, SETTINGS, USERS};
+use neokv_encoding::catalog::{ALIASES, Catalog, INDEXES, LIBRARIES, SETTINGS, USERS};
 
 use super::table;
 use crate::access::acl::DEFAULT;
@@ -37,12 +37,16 @@ pub(super) fn records(actor: &Actor, old: &Catalog, new: &Catalog) -> Vec<Record
         (USERS, "acl setuser", "acl deluser"),
         (LIBRARIES, "function load", "function delete"),
         (INDEXES, "ft.create", "ft.dropindex"),
+        (ALIASES, "ft.aliasupdate", "ft.aliasdel"),
     ];
     for (section, put, remove) in kinds {
         for (name, value) in new.entries(namespace, section) {
-            let detail = match old.get(namespace, section, name) {
+            let before = old.get(namespace, section, name);
+            let put = if section == INDEXES && before.is_some() { "ft.alter" } else { put };
+            let detail = match before {
                 Some(before) if before == value => continue,
                 before if section == USERS => user(before.map_or(&[][..], |it| &it[..]), value),
+                _ if section == ALIASES => String::from_utf8_lossy(value).into_owned(),
                 _ => format!("{} bytes", value.len()),
             };
             changes.push((put, format!("{name}: {detail}")));

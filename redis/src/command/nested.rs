@@ -2,7 +2,7 @@
 
 use crate::command::declare::{Flag, Role};
 use crate::command::table::Declared;
-use crate::command::{Args, Command, table};
+use crate::command::{Args, Command, Handler, args, table};
 use crate::error::CommandError;
 
 /// The reply to a command that scripts may not call.
@@ -21,6 +21,27 @@ pub(crate) fn in_transaction(command: &Command) -> Result<(), CommandError> {
         return Err(CommandError::custom(not_in_transaction(command.name)));
     }
     Ok(())
+}
+
+/// Checks that a call keeps its place in a transaction. The commands on search indexes run after
+/// the others have committed, so a search would see a write that follows it.
+pub(crate) fn in_order(
+    command: &Command,
+    args: &Args,
+    follows_search: bool,
+) -> Result<(), CommandError> {
+    let is_writing_script =
+        matches!(command.handler, Handler::Evaluated) && !command.has(Flag::ReadOnly);
+    let deletes_documents =
+        command.is(Role::DropsIndex) && args.get(2).is_some_and(|word| args::is(word, "DD"));
+    let why = if deletes_documents {
+        "DD is not atomic"
+    } else if follows_search && (command.is_write() || is_writing_script) {
+        "the search before it would see this write; queue searches last"
+    } else {
+        return Ok(());
+    };
+    Err(CommandError::custom(format!("{}: {why}", not_in_transaction(command.name))))
 }
 
 /// Finds the command that a script calls and its position in the table, and checks that it may.

@@ -175,7 +175,9 @@ mod tests {
             assert_eq!(command.spec().events.is_some(), is_evaluated, "the events of {name}");
             assert!(!(command.has(Flag::Write) && command.has(Flag::ReadOnly)), "{name}");
             // These change what clients see without going through the log.
-            let changes_catalog = ["swapdb", "ft.create", "ft.dropindex"].contains(&name);
+            let changes_catalog = name == "swapdb"
+                || ["ft.create", "ft.alter", "ft.dropindex"].contains(&name)
+                || name.starts_with("ft.alias");
             let changes_more = changes_catalog || command.is(Role::ChangesLibraries);
             assert_eq!(command.is_write() || changes_more, command.has(Flag::Write), "{name}");
             assert_eq!(

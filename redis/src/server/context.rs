@@ -220,6 +220,7 @@ impl Context {
                 .fenced
                 .store(crate::catalog::fence::namespaces(catalog).into());
             context.services.scripts.learn_libraries(catalog);
+            context.services.state().indexes.uses.follow(catalog);
             context.services.state().indexes.wake.notify_one();
         });
     }

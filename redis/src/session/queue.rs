@@ -21,6 +21,8 @@ pub struct Queue {
     overhead: usize,
     memory: Reservation,
     is_aborted: bool,
+    /// Whether one of the commands reads a search index.
+    pub(crate) has_search: bool,
 }
 
 /// A command that waits for EXEC.

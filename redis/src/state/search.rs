@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::catalog::indexes::Recent;
+use crate::catalog::indexes::{Recent, Uses};
 use crate::error::CommandError;
 use crate::process::budget::{Budget, Reservation, Shares};
 
@@ -37,6 +37,7 @@ pub(crate) struct Indexes {
     pub(crate) indexer: Arc<tokio::sync::Mutex<Indexer>>,
     pub(crate) cache: Arc<Cache>,
     pub(crate) recent: Recent,
+    pub(crate) uses: Uses,
     /// Starts the next pass at once.
     pub(crate) wake: Notify,
     /// Signals the end of a pass.
@@ -128,6 +129,7 @@ impl Indexes {
             indexer: Arc::default(),
             cache: Cache::new(shares.graphs),
             recent: Recent::default(),
+            uses: Uses::default(),
             wake: Notify::new(),
             passed: Notify::new(),
             queue_limit: AtomicUsize::new(FIRST_QUEUE_LIMIT),
@@ -241,6 +243,11 @@ impl Indexes {
     pub(crate) fn close_cursor(&self, name: (IndexId, u64)) -> bool {
         let removed = self.cursors.lock().remove(&name);
         removed.is_some()
+    }
+
+    /// How many cursors are open on the wanted indexes.
+    pub(crate) fn count_cursors(&self, is_wanted: impl Fn(IndexId) -> bool) -> u64 {
+        self.cursors.lock().keys().filter(|(index, _)| is_wanted(*index)).count() as u64
     }
 
     /// Drops the cursors that were idle for too long. Returns whether any are left.

@@ -109,6 +109,8 @@ mod scenario;
 mod search;
 mod search_load;
 #[cfg(test)]
+mod search_life;
+#[cfg(test)]
 mod secret_rotation;
 #[cfg(test)]
 mod sentinel;

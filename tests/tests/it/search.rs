@@ -35,7 +35,7 @@ fn redis_om_finds_its_models() {
     run_package("redis_om");
 }
 
-fn neoctl(line: &str) -> String {
+pub fn neoctl(line: &str) -> String {
     let output = Command::new(built_binary("neoctl").unwrap()).args(line.split(' ')).output();
     assert_success(&output.unwrap())
 }

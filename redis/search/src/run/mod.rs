@@ -4,11 +4,15 @@
 //! 2. [`matching`] narrows it to a bitmap, and [`vectors`] may keep only the nearest.
 //! 3. [`ranking`] finds the first hits, by their [`scores`] or a field.
 //! 4. [`content`] reads what is returned of those.
+//!
+//! FT.INFO only [`counts`] the universe, and FT.TAGVALS lists its [`tags`].
 
 mod content;
+mod counts;
 mod matching;
 mod ranking;
 mod scores;
+mod tags;
 mod vectors;
 
 use std::borrow::Cow;
@@ -118,7 +122,9 @@ impl Search {
     pub fn run(&self, scope: &Scope<'_>, statistics: Option<&Part>) -> Result<Part> {
         let run = Run::new(self, scope)?;
         if let Purpose::Info = self.purpose {
-            return Ok(run.info());
+            return run.add_figures(run.info());
+        } else if let Purpose::Tags(field) = self.purpose {
+            return run.tags(field);
         }
         run.check_bytes(self.query.bytes())?;
         let found = run.matches(&self.query.filter, &run.universe)?;

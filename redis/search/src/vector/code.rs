@@ -164,6 +164,7 @@ mod tests {
                 degree,
                 ef_construction,
                 ef_runtime,
+                tuning: [None; 3],
             };
             let [query, stored] = [(); 2].map(|()| {
                 let size = [0.0, 1e-20, 1.0, 1e20][random.usize(..4)];

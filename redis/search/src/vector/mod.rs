@@ -44,6 +44,9 @@ pub(crate) enum Metric {
 pub(crate) const METRICS: [(&str, Metric); 3] =
     [("COSINE", Metric::Cosine), ("IP", Metric::InnerProduct), ("L2", Metric::L2)];
 
+/// The options that only tune Redis, as FT.INFO names them.
+pub(crate) const TUNING: [&str; 3] = ["initial_cap", "block_size", "epsilon"];
+
 /// The options of a vector field.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Space {
@@ -55,6 +58,8 @@ pub(crate) struct Space {
     pub(crate) degree: usize,
     pub(crate) ef_construction: usize,
     pub(crate) ef_runtime: usize,
+    /// The values of [`TUNING`].
+    pub(crate) tuning: [Option<f64>; 3],
 }
 
 impl Space {
@@ -68,6 +73,7 @@ impl Space {
         let mut options = words.counted("VECTOR")?;
         let (mut element, mut dimensions, mut metric) = (None, None, None);
         let (mut degree, mut ef_construction, mut ef_runtime) = (16, 200, 10);
+        let mut tuning = [None; 3];
         while let Some(option) = options.keyword() {
             let mut up_to = |low: usize, high: usize| match options.number(&option)? {
                 number if (low..=high).contains(&number) => Ok(number),
@@ -81,14 +87,25 @@ impl Space {
                 "TYPE" => element = Some(one_of(&ELEMENTS, options.text(&option)?)?),
                 "DISTANCE_METRIC" => metric = Some(one_of(&METRICS, options.text(&option)?)?),
                 // Nothing is allocated in advance, and a range query is exact.
-                "INITIAL_CAP" | "BLOCK_SIZE" | "EPSILON" => _ = options.number::<f64>(&option)?,
+                "INITIAL_CAP" => tuning[0] = Some(options.number(&option)?),
+                "BLOCK_SIZE" => tuning[1] = Some(options.number(&option)?),
+                "EPSILON" => tuning[2] = Some(options.number(&option)?),
                 other => return unsupported(other),
             }
         }
         let (Some(element), Some(dimensions), Some(metric)) = (element, dimensions, metric) else {
             return invalid("a vector field needs TYPE, DIM and DISTANCE_METRIC");
         };
-        Ok(Space { element, dimensions, metric, has_graph, degree, ef_construction, ef_runtime })
+        Ok(Space {
+            element,
+            dimensions,
+            metric,
+            has_graph,
+            degree,
+            ef_construction,
+            ef_runtime,
+            tuning,
+        })
     }
 
     /// Decodes a vector from its bytes.

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod aggregates;
 #[cfg(test)]
+mod life;
+#[cfg(test)]
 mod model;
 #[cfg(test)]
 mod queries;

@@ -209,11 +209,15 @@ fn json_arrays_have_several_values() {
     assert_eq!(store.search("@n:[5]", "RETURN 2 t $.n"), "[1 b [t=x $.n=5]]");
     assert_eq!(store.search("@n:[5]", "RETURN 1 t DIALECT 3"), r#"[1 b [t=["x"]]]"#);
     let parts = store.parts(&Search::info(), &[ALL]).unwrap();
-    let info = show(&store.index.definition().info("i".into(), &parts, Protocol::Resp2));
-    let expected = "num_docs=2 indexing=0 percent_indexed=1 hash_indexing_failures=1 Index \
-        Errors=[indexing failures=1 last indexing error='n': '\"5\"' is no NUMERIC last indexing \
-        error key=bad]]";
-    assert!(info.ends_with(expected), "{info}");
+    let info = show(&store.index.definition().info(&Default::default(), &parts, Protocol::Resp2));
+    for expected in [
+        "num_docs=2 ",
+        "hash_indexing_failures=1 total_indexing_time=NaN indexing=0 percent_indexed=1 ",
+        "Index Errors=[indexing failures=1 last indexing error='n': '\"5\"' is no NUMERIC last \
+         indexing error key=bad background",
+    ] {
+        assert!(info.contains(expected), "{info}");
+    }
 }
 
 #[test]

@@ -74,7 +74,7 @@ impl Permissions {
         Err(denial)
     }
 
-    /// Whether a call may use a search index with these prefixes, and may also delete its keys.
+    /// Whether a call may use a search index with these prefixes, and if it `writes`, change it.
     pub(crate) fn allow_prefixes(
         &self,
         call: (&Command, &Args),

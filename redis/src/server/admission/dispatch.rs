@@ -76,9 +76,9 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ),
     (
         "this search command is not supported; see docs/search.md",
-        "ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.config ft.dictadd ft.dictdel \
-         ft.dictdump ft.explain ft.explaincli ft.hybrid ft.profile ft.spellcheck ft.sugadd \
-         ft.sugdel ft.sugget ft.suglen ft.syndump ft.synupdate ft.tagvals",
+        "ft.add ft.config ft.del ft.dictadd ft.dictdel ft.dictdump ft.drop ft.explain \
+         ft.explaincli ft.get ft.hybrid ft.mget ft.profile ft.spellcheck ft.sugadd ft.sugdel \
+         ft.sugget ft.suglen ft.syndump ft.synupdate",
     ),
 ];
 

@@ -8,6 +8,7 @@ use super::messages;
 use super::replicated;
 use super::save;
 use super::swap;
+use crate::catalog::indexes::Job;
 use crate::command::declare::{CommandGroup, Role, SessionCx};
 use crate::command::replication::WaitRequest;
 use crate::command::table::Declared;
@@ -102,13 +103,7 @@ pub(crate) async fn session_outcome(
         _ if call.command.is(Role::CountsKeys) && !session.client.is_for_sentinel => {
             Ok(Box::pin(info::reply(link, session, args)).await?)
         }
-        Handler::Session(handler) => {
-            let host = &*link.context;
-            let _meter = host.services.tenants().meter(session.namespace());
-            handler(&mut SessionCx { session, host, commands: table::table() }, args)
-        }
-        // Cannot be: the arity of a container asks for a second word, which names a subcommand.
-        _ => Err(CommandError::WrongArity(call.command.name)),
+        _ => run_handler(&link.context, session, (call, args)),
     };
     release_watches(&link.context, session);
     if let Some(change) = session.library_change.take() {
@@ -117,7 +112,7 @@ pub(crate) async fn session_outcome(
         return Box::pin(link.while_open(changing)).await;
     }
     if let Some(job) = session.search.take() {
-        return Box::pin(link.while_open(Request::new(&link.context, session).run(*job))).await;
+        return Box::pin(run_job(link, session, (call, args), job)).await;
     }
     if let Some(rest) = session.take_deferred() {
         return Box::pin(link.while_open(rest)).await;
@@ -125,6 +120,38 @@ pub(crate) async fn session_outcome(
     match session.broadcast.take() {
         None => Ok(outcome),
         Some(notice) => Box::pin(broadcast(link, notice, outcome)).await,
+    }
+}
+
+fn run_handler(
+    host: &Context,
+    session: &mut Session,
+    (call, args): (Call, &Args),
+) -> CommandResult {
+    let Handler::Session(handler) = call.command.handler else {
+        // Cannot be: the arity of a container asks for a second word, which names a subcommand.
+        return Err(CommandError::WrongArity(call.command.name));
+    };
+    let _meter = host.services.tenants().meter(session.namespace());
+    handler(&mut SessionCx { session, host, commands: table::table() }, args)
+}
+
+/// Runs what a command on a search index has left. It starts over if the index is replaced
+/// meanwhile, so that neither FT.ALTER nor a switch of an alias fails a search.
+async fn run_job(
+    link: &mut Link,
+    session: &mut Session,
+    call: (Call, &Args),
+    mut job: Box<Job>,
+) -> Result<CommandResult, CloseReason> {
+    loop {
+        let running = Request::new(&link.context, session).run_unless_replaced(*job);
+        if let Some(outcome) = link.while_open(running).await? {
+            return Ok(outcome);
+        }
+        let outcome = run_handler(&link.context, session, call);
+        let Some(next) = session.search.take() else { return Ok(outcome) };
+        job = next;
     }
 }
 

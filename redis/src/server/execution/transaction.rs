@@ -11,6 +11,8 @@
 //! never published for writes that did not happen. One that only reads runs on a snapshot
 //! ([`snapshot`](crate::server::leader::snapshot)).
 //!
+//! A search runs afterwards too. So it sees the writes of its transaction, and none may follow it.
+//!
 //! The leader sends the messages of scripts and keyspace notifications. If the transaction may
 //! cause any, its PUBLISH commands go to the Region too, so that all messages leave in order.
 
@@ -93,7 +95,10 @@ pub(crate) fn enqueue(
     let checked = check_queued(context, session, router, &queued);
     let Some(queue) = &mut session.queue else { return Outcome::Rejected(Reply::error(ABORTED)) };
     match checked.and_then(|()| queue.try_push(queued, extra, limit).map_err(|it| it.reply())) {
-        Ok(()) => Outcome::Queued,
+        Ok(()) => {
+            queue.has_search |= call.command.is(Role::Searches);
+            Outcome::Queued
+        }
         Err(reply) => {
             queue.abort();
             Outcome::Rejected(reply)
@@ -124,6 +129,8 @@ fn check_queued(
     Queued { command, args, .. }: &Queued,
 ) -> Result<(), Reply> {
     nested::in_transaction(command).map_err(|error| error.reply())?;
+    let follows_search = session.queue.as_ref().is_some_and(|queue| queue.has_search);
+    nested::in_order(command, args, follows_search).map_err(|error| error.reply())?;
     if command.is_alone() {
         check_flush(context, command)?;
     }

@@ -7,11 +7,13 @@ use bytes::Bytes;
 use neokv_encoding::audit::Actor;
 use neokv_encoding::catalog::INDEXES;
 use neokv_resp::{Protocol, Reply};
-use neokv_search::{Part, Search};
-use tokio::time::Instant;
+use neokv_search::{Facts, Part, Search};
+use tokio::time::{Instant, sleep};
 
+use super::alteration;
 use super::coordinator::collect;
 use super::documents::Documents;
+use crate::catalog::aliases;
 use crate::catalog::indexes::{self, Job, Listed, Task, refusal};
 use crate::command::{CommandResult, audit, catalog};
 use crate::error::CommandError;
@@ -27,6 +29,9 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// More hits are not merged on a thread that serves connections.
 const MAX_INLINE_HITS: usize = 2048;
+
+/// How often a search checks whether its index is still in the catalog.
+const CATALOG_INTERVAL: Duration = Duration::from_millis(50);
 
 fn crashed(_: tokio::task::JoinError) -> CommandError {
     CommandError::custom("ERR internal error; see the log")
@@ -55,7 +60,35 @@ impl Request {
         Request { context, actor, namespace, protocol, seed }
     }
 
-    pub(crate) async fn run(self, Job { index, task }: Job) -> CommandResult {
+    /// Runs a job. `None` if it only reads, and its definition has left the catalog meanwhile.
+    pub(crate) async fn run_unless_replaced(self, job: Job) -> Option<CommandResult> {
+        let read = match &job.task {
+            Task::Alter(_) | Task::DropWithKeys => return Some(self.run(job).await),
+            Task::Info(former) => [Some(Arc::clone(&job.index)), former.clone()],
+            _ => [Some(Arc::clone(&job.index)), None],
+        };
+        let context = Arc::clone(&self.context);
+        let owner = self.owner();
+        let is_listed =
+            |index: &Arc<Listed>| index.is_in(&context.schema.catalog().current(), owner);
+        let replaced = async {
+            while read.iter().flatten().all(is_listed) {
+                sleep(CATALOG_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            outcome = self.run(job) => Some(outcome),
+            () = replaced => None,
+        }
+    }
+
+    /// The namespace of the client, under which the catalog has its indexes.
+    fn owner(&self) -> u32 {
+        self.actor.namespace.unwrap_or_default()
+    }
+
+    async fn run(self, Job { index, task }: Job) -> CommandResult {
         match task {
             Task::Search(search, words) => {
                 let parts = self.ask(&index, (Kind::Search, words), &search).await?;
@@ -71,10 +104,15 @@ impl Request {
                 let parts = self.ask(&index, (Kind::Aggregate, words), &search).await?;
                 self.aggregate(&index, search, parts, end).await
             }
-            Task::Info => {
-                let parts = self.ask(&index, (Kind::Info, Vec::new()), &Search::info()).await?;
-                Ok(index.definition.info(index.name.clone().into(), &parts, self.protocol))
+            Task::Tags(search, words) => {
+                let parts = self.ask(&index, (Kind::Tags, words), &search).await?;
+                let max_bytes =
+                    usize::try_from(self.context.max_reply_bytes()).unwrap_or(usize::MAX);
+                let merge = move || Search::reply_tags(parts, max_bytes).map_err(refusal);
+                neokv_raftstore::spawn_blocking(merge).await.map_err(crashed)?
             }
+            Task::Info(former) => self.info(&index, former.as_deref()).await,
+            Task::Alter(words) => alteration::start(&self.context, self.actor, index, words).await,
             Task::DropWithKeys => {
                 let mut documents =
                     Documents::list(&self.context, (self.namespace, index.number)).await?;
@@ -106,6 +144,27 @@ impl Request {
         collect(&self.context, request, search.needs_statistics(), self.end(search)).await
     }
 
+    async fn info(&self, index: &Listed, former: Option<&Listed>) -> CommandResult {
+        let search = Search::info();
+        let parts = self.ask(index, (Kind::Info, Vec::new()), &search).await?;
+        let former = match former {
+            Some(former) => Some(self.ask(former, (Kind::Info, Vec::new()), &search).await?),
+            None => None,
+        };
+        let shared = &self.context.services.state().indexes;
+        let aliases =
+            aliases::of(&self.context.schema.catalog().current(), self.owner(), &index.name);
+        let facts = Facts {
+            name: index.name.clone().into(),
+            aliases: aliases.into_iter().map(Bytes::from).collect(),
+            usage: shared.uses.of(self.owner(), index),
+            cursors: shared.count_cursors(|id| id == (self.namespace, index.lineage)),
+            all_cursors: shared.count_cursors(|(namespace, _)| namespace == self.namespace),
+            former,
+        };
+        Ok(index.definition.info(&facts, &parts, self.protocol))
+    }
+
     async fn aggregate(
         &self,
         index: &Listed,
@@ -124,7 +183,7 @@ impl Request {
         let ran = neokv_raftstore::spawn_blocking(work).await;
         let table = ran.map_err(crashed)?;
         let memory = (&context.clients.budget, self.actor.namespace.unwrap_or_default());
-        let name = ((self.namespace, index.number), self.seed);
+        let name = ((self.namespace, index.lineage), self.seed);
         context.services.state().indexes.open_cursor(
             name,
             table.map_err(refusal)?,
@@ -142,7 +201,7 @@ pub(crate) fn drop_all(
     let owner = session.namespace();
     let has_any = context.schema.catalog().current().entries(owner, INDEXES).next().is_some();
     let edit = move |catalog: &mut neokv_encoding::catalog::Catalog| {
-        catalog.clear(owner, INDEXES);
+        indexes::clear(catalog, owner);
         Ok(())
     };
     let dropping = has_any.then(|| catalog::audited(context, audit::actor(session), edit));

@@ -76,6 +76,31 @@ pub(super) async fn collect(
     deadline.repeat(attempts, |attempts| attempts.attempt().boxed()).await
 }
 
+/// Asks every reachable store once, for all of its replicas. `None` if one fails, or if a slot has
+/// no reachable replica.
+pub(super) async fn ask_every_replica(
+    context: &Arc<Context>,
+    request: SearchPart,
+    end: Instant,
+) -> Option<Vec<Part>> {
+    let mut attempts = Attempts {
+        context,
+        request: request.clone(),
+        needs_statistics: false,
+        halfway: end,
+        end,
+        failed: BTreeSet::new(),
+    };
+    attempts.plan().ok()?;
+    let mut plan = BTreeMap::<u64, Vec<RegionHead>>::new();
+    for region in context.topology.regions() {
+        for store in holders(context, &region) {
+            plan.entry(store).or_default().push(named(&region));
+        }
+    }
+    attempts.ask_all(&plan, request).await.ok()
+}
+
 impl Attempts<'_> {
     async fn attempt(&mut self) -> Result<Vec<Part>, Retry<CommandError>> {
         let is_late = Instant::now() > self.halfway;
@@ -149,15 +174,9 @@ impl Attempts<'_> {
         if covered != Some(SLOTS) {
             return Err(Failure::NotNow("some slots have no Region".into()));
         }
-        let holders = |region: &RegionInfo| {
-            let others = region.leader.iter().chain(&region.followers).copied();
-            let reachable =
-                others.filter(|store| *store != here && !context.is_unreachable(*store));
-            BTreeSet::from_iter(reachable.chain(region.is_here.then_some(here)))
-        };
         // Once, because a store may become reachable meanwhile.
         let mut left =
-            Vec::from_iter(regions.iter().map(|region| (named(region), holders(region))));
+            Vec::from_iter(regions.iter().map(|region| (named(region), holders(context, region))));
         if left.iter().any(|(_, holders)| holders.is_subset(&self.failed)) {
             self.failed.clear();
         }
@@ -221,6 +240,14 @@ impl Attempts<'_> {
         let late = |_| Failure::NotNow(format!("store {store} has not answered in time"));
         timeout_at(self.end + GRACE, asking).await.map_err(late)?
     }
+}
+
+/// The reachable stores that have a replica of a Region.
+fn holders(context: &Context, region: &RegionInfo) -> BTreeSet<u64> {
+    let here = context.store.id();
+    let others = region.leader.iter().chain(&region.followers).copied();
+    let reachable = others.filter(|store| *store != here && !context.is_unreachable(*store));
+    BTreeSet::from_iter(reachable.chain(region.is_here.then_some(here)))
 }
 
 async fn until_unreachable(context: &Context, store: u64) {

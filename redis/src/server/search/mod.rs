@@ -16,11 +16,13 @@
 //! | [`coordinator`] | chooses the stores, and asks them |
 //! | [`documents`] | deletes the documents of an index that is dropped |
 //! | [`commands`] | turns their parts into replies |
+//! | [`alteration`] | FT.ALTER: replaces a schema once the new one is backfilled |
 //! | [`verify`] | checks the indexes of a directory |
 //!
 //! **Invariant:** in every state, also after a crash, a key with an index's prefix is indexed as it
 //! is stored, or is in the queue, in the backlog or in a stale slot.
 
+mod alteration;
 pub(crate) mod commands;
 mod coordinator;
 mod definitions;
@@ -30,3 +32,15 @@ pub(crate) mod part;
 mod pass;
 mod source;
 pub(super) mod verify;
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::Context;
+
+/// Runs the background work until `stop` changes or its sender is gone.
+pub(crate) async fn run(context: Arc<Context>, stop: watch::Receiver<bool>) {
+    let indexing = indexer::run(Arc::clone(&context), stop.clone());
+    futures_util::future::join(indexing, alteration::run(context, stop)).await;
+}

@@ -301,11 +301,14 @@ async fn search(
     let wanted = Arc::new(());
     let (is_wanted, request) = (Arc::downgrade(&wanted), Arc::clone(request));
     let meter = context.services.tenants().meter(request.namespace);
+    let engine = context.engine.clone();
     let work = move || {
         let _meter = meter;
         let is_interrupted = || is_wanted.strong_count() == 0 || Instant::now() >= deadline;
         let is_late = Instant::now() + Duration::from_millis(request.time_ms.into()) / 2 > deadline;
         let ran = run(&request, (&view, &index), spans, &is_interrupted);
+        let measure = |rows| super::source::size_of_rows(&engine, rows);
+        let ran = ran.map(|(part, expired)| (part.with_sizes(index.id(), &measure), expired));
         ran.map_err(|error| Failure::from(error).unless_late(is_late))
     };
     let ran = neokv_raftstore::spawn_blocking(|| simulation::with_stalls(work)).await;
@@ -330,6 +333,7 @@ fn run(
     let search = match request.kind() {
         Kind::Search => Search::parse(index.definition(), words)?,
         Kind::Aggregate => Search::parse_aggregate(index.definition(), words)?,
+        Kind::Tags => Search::parse_tags(index.definition(), words)?,
         Kind::Info => Search::info(),
         Kind::Keys => Search::keys(words.first().cloned(), KEYS_PER_PAGE),
     };

@@ -67,6 +67,11 @@ pub(super) fn write(engine: &Engine, batch: &Batch<'_>) -> Result<()> {
     }
 }
 
+/// The engine's estimate of the bytes that a range of index rows takes.
+pub(super) fn size_of_rows(engine: &Engine, rows: Range<Vec<u8>>) -> u64 {
+    engine.approximate_size(Family::Default, &KeyRange::new(rows.start, rows.end)).unwrap_or(0)
+}
+
 pub(super) fn storage(error: EngineError) -> Error {
     Error::Storage(error.to_string())
 }

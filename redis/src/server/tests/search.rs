@@ -89,10 +89,9 @@ async fn an_index_ends_with_a_drop_or_a_flush_of_its_database() {
     let (node, port, _dir) = standalone(3, PATIENT).await;
     let (mut client, unknown) = (Client::connect(port).await, (COUNT, "Unknown index name"));
     fill(&mut client, 2100).await;
-    let refused = "ERR Command 'ft.search' not allowed inside a transaction";
     let steps = [
         &[CREATE, (CREATE.0, "Index already exists"), ("FT._LIST", "[i]"), (COUNT, "[2100]")][..],
-        &[("MULTI", "OK"), (COUNT, refused), ("DISCARD", "OK")],
+        &[("MULTI", "OK"), (COUNT, "QUEUED"), ("EXEC", "[[2100]]")],
         &[("FT.DROPINDEX i", "OK"), unknown, ("DBSIZE", "2100")],
         // The same name with another definition.
         &[
@@ -133,7 +132,7 @@ async fn an_index_shows_only_what_its_client_may_read() {
         ][..],
         &[(COUNT, denied), ("FT.INFO i", denied), ("FT.DROPINDEX i", denied)],
         &[("FT.DROPINDEX narrow DD", denied), ("FT.CREATE all SCHEMA t TAG", denied)],
-        &[("FT.CREATE own PREFIX 1 d: SCHEMA t TAG", "OK")],
+        &[("FT.CREATE own PREFIX 1 d: SCHEMA t TAG", denied)],
         &[
             ("AUTH blue", "OK"),
             ("FT._LIST", "[]"),

@@ -107,6 +107,10 @@ pub enum Role {
     MayGrow,
     /// The connection runs it on search indexes, and checks its user against their prefixes.
     UsesIndexes,
+    /// Reads the documents of a search index. In a transaction, no write may follow it.
+    Searches,
+    /// Deletes a search index, and with DD its documents.
+    DropsIndex,
 }
 
 /// Everything that is declared about a command. Unlike [`Command`], it can get more fields.
