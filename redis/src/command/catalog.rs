@@ -1,7 +1,7 @@
 //! How a command changes the [catalog](crate::catalog).
 
 use neokv_encoding::audit::Actor;
-use neokv_encoding::catalog::{Catalog, LEVEL, LIBRARIES};
+use neokv_encoding::catalog::{ALIASES, Catalog, INDEXES, LEVEL, LIBRARIES};
 use neokv_meta::observe::logging;
 
 use crate::catalog::{ChangeError, Until, fence, stale};
@@ -55,9 +55,11 @@ where
         }
         let old = catalog.clone();
         let result = edit(catalog)?;
-        // Libraries are exported with the keys, so a change of them is a write too.
+        // These are exported with the keys, so a change of them is a write too.
         if let Some(namespace) = actor.namespace.filter(|it| fence::is_set(&old, *it))
-            && old.entries(namespace, LIBRARIES).ne(catalog.entries(namespace, LIBRARIES))
+            && [LIBRARIES, INDEXES, ALIASES]
+                .iter()
+                .any(|it| old.entries(namespace, it).ne(catalog.entries(namespace, it)))
         {
             return Err(CommandError::custom(fence::REFUSAL));
         }

@@ -25,6 +25,7 @@ fn the_source_refuses_every_kind_of_write_until_they_are_resumed() {
             let reply = ask(&mut client, line);
             assert!(reply.contains("NOREPLICAS"), "{line}: {reply}");
         }
+        assert!(ask(&mut client, "FT.CREATE i SCHEMA t TAG").starts_with("-NOREPLICAS"));
         check(&mut client, &[(&script.replace("incr", "get"), "\"1\""), ("DBSIZE", "2")]);
         run_all(&mut client, &["SELECT 5"]);
         assert!(ask(&mut client, "SET a 2").starts_with("-NOREPLICAS"));
