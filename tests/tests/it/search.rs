@@ -35,6 +35,27 @@ fn redis_om_finds_its_models() {
     run_package("redis_om");
 }
 
+fn run_node_package(file: &str) {
+    // Node resolves modules from the folder of the script.
+    let script = installed("search/node/node_modules").with_file_name(file);
+    std::fs::copy(source("search").join(file), &script).unwrap();
+    for regions in ["--initial-regions=1", "--initial-regions=16"] {
+        let server = neokv(&["--write-timeout=60s", regions]);
+        let output = Command::new("node").arg(&script).arg(server.port().to_string()).output();
+        assert_eq!(assert_success(&output.unwrap()), "ok\n");
+    }
+}
+
+#[test]
+fn langchain_js_stores_and_finds_documents_with_node_redis_4() {
+    run_node_package("langchain.mjs");
+}
+
+#[test]
+fn redis_om_for_node_finds_its_entities() {
+    run_node_package("redis_om.mjs");
+}
+
 pub fn neoctl(line: &str) -> String {
     let output = Command::new(built_binary("neoctl").unwrap()).args(line.split(' ')).output();
     assert_success(&output.unwrap())
