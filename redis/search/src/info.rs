@@ -119,7 +119,7 @@ impl Definition {
         info.push(("Index Errors", map(all_errors)));
         let statistics = self.fields.iter().map(|field| field_statistics(field, failing));
         info.push(("field statistics", Reply::Array(statistics.collect())));
-        // Redis has no way to list them.
+        // Redis lacks this field. A migration reads it with the rest of the definition.
         info.push(("aliases", Reply::Array(facts.aliases.iter().map(bulk).collect())));
         map(info)
     }

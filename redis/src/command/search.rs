@@ -82,6 +82,11 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: SEARCH;
         categories: CATEGORY,
         level: SEARCH_CHANGES,
         +roles: &[UsesIndexes];
+    "ft.aliaslist", 2, session!(list_aliases), [NoScript], "8.10.0", "O(N) for N aliases",
+        "List the aliases of a search index.",
+        arguments: &[INDEX],
+        categories: CATEGORY,
+        +roles: &[UsesIndexes];
     "ft.search", -3, session!(search), [ReadOnly NoScript], "8.0.0", COST,
         "Find the documents that match a query. It sees every acknowledged write.",
         arguments: &[INDEX, string("query"), string("option").optional().multiple()],
@@ -221,6 +226,17 @@ fn delete_alias(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         let index = aliases::remove(it, namespace, &alias).ok_or_else(unknown)?;
         authorize(it, &index).map(|()| Reply::Ok)
     })
+}
+
+fn list_aliases(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
+    let index = find(cx, args, 1)?;
+    // As in Redis, an alias does not do here.
+    if *args::get(args, 1)? != index.name {
+        return Err(indexes::unknown());
+    }
+    let catalog = cx.host.schema().catalog().current();
+    let aliases = aliases::of(&catalog, cx.session.namespace(), &index.name);
+    Ok(Reply::Set(aliases.into_iter().map(Reply::bulk).collect()))
 }
 
 fn search(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {

@@ -177,7 +177,7 @@ mod tests {
             // These change what clients see without going through the log.
             let changes_catalog = name == "swapdb"
                 || ["ft.create", "ft.alter", "ft.dropindex"].contains(&name)
-                || name.starts_with("ft.alias");
+                || ["ft.aliasadd", "ft.aliasupdate", "ft.aliasdel"].contains(&name);
             let changes_more = changes_catalog || command.is(Role::ChangesLibraries);
             assert_eq!(command.is_write() || changes_more, command.has(Flag::Write), "{name}");
             assert_eq!(

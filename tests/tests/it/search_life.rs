@@ -35,6 +35,25 @@ fn settled(client: &mut Connection, line: &str) -> String {
 }
 
 #[test]
+fn info_counts_the_searches_and_cursors_of_its_index() {
+    let server = neokv(PATIENT);
+    let client = &mut server.connect().unwrap();
+    fill(client, 3);
+    check(client, &[CREATE, ("FT.CREATE j SCHEMA t TAG", "OK")]);
+    for line in ["i * WITHCURSOR COUNT 1 DIALECT 2", "j * WITHCURSOR COUNT 1", "i * DIALECT 3"] {
+        array(client, &format!("FT.AGGREGATE {line}"));
+    }
+    let dialects = "[dialect_1 0 dialect_2 1 dialect_3 1 dialect_4 0]";
+    let cursors = "[global_idle 2 global_total 2 index_capacity 0 index_total 1]";
+    assert_eq!(info(client, "i", "num_records"), "3");
+    assert_eq!(info(client, "i", "number_of_uses"), "2");
+    assert_eq!(info(client, "i", "dialect_stats"), dialects);
+    assert_eq!(info(client, "i", "cursor_stats"), cursors);
+    check(client, &[("FT.DROPINDEX i", "OK"), CREATE]);
+    assert_eq!(info(client, "i", "number_of_uses"), "0");
+}
+
+#[test]
 fn only_a_writer_of_its_keys_changes_an_index_or_its_aliases() {
     let server = neokv(PATIENT);
     let client = &mut server.connect().unwrap();
@@ -101,6 +120,9 @@ fn an_alias_stands_for_its_index_until_either_is_deleted() {
     assert_eq!(settled(client, "FT.TAGVALS a t"), r#"["y"]"#);
     assert_eq!(info(client, "j", "aliases"), r#"["a" "b"]"#);
     let ends = [
+        ("FT.ALIASLIST j", r#"["a" "b"]"#),
+        ("FT.ALIASLIST i", "[]"),
+        ("FT.ALIASLIST a", UNKNOWN),
         ("FT.ALIASDEL b", "OK"),
         ("FT.INFO b", UNKNOWN),
         ("FT.DROPINDEX j", "OK"),
