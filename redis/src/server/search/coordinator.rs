@@ -61,17 +61,7 @@ pub(super) async fn collect(
     end: Instant,
 ) -> Result<Vec<Part>, CommandError> {
     let request = SearchPart { max_bytes: context.max_reply_bytes().min(MOST_BYTES), ..request };
-    let attempts = Attempts {
-        context,
-        request,
-        needs_statistics,
-        halfway: end - end.saturating_duration_since(Instant::now()) / 2,
-        end,
-        failed: BTreeSet::new(),
-        age_us: crate::process::clock::now_us(),
-        needs_locks: false,
-        needs_settling: false,
-    };
+    let attempts = Attempts { needs_statistics, ..Attempts::new(context, request, end) };
     let deadline = Deadline::until(Arc::clone(context), end);
     deadline.repeat(attempts, |attempts| attempts.attempt().boxed()).await
 }
@@ -83,16 +73,9 @@ pub(super) async fn ask_every_replica(
     request: SearchPart,
     end: Instant,
 ) -> Option<Vec<Part>> {
-    let mut attempts = Attempts {
-        context,
-        request: request.clone(),
-        needs_statistics: false,
-        halfway: end,
-        end,
-        failed: BTreeSet::new(),
-    };
+    let mut attempts = Attempts::new(context, request.clone(), end);
     attempts.plan().ok()?;
-    let mut plan = BTreeMap::<u64, Vec<RegionHead>>::new();
+    let mut plan = Plan::new();
     for region in context.topology.regions() {
         for store in holders(context, &region) {
             plan.entry(store).or_default().push(named(&region));
@@ -101,7 +84,21 @@ pub(super) async fn ask_every_replica(
     attempts.ask_all(&plan, request).await.ok()
 }
 
-impl Attempts<'_> {
+impl<'a> Attempts<'a> {
+    fn new(context: &'a Arc<Context>, request: SearchPart, end: Instant) -> Attempts<'a> {
+        Attempts {
+            context,
+            request,
+            needs_statistics: false,
+            halfway: end - end.saturating_duration_since(Instant::now()) / 2,
+            end,
+            failed: BTreeSet::new(),
+            age_us: crate::process::clock::now_us(),
+            needs_locks: false,
+            needs_settling: false,
+        }
+    }
+
     async fn attempt(&mut self) -> Result<Vec<Part>, Retry<CommandError>> {
         let is_late = Instant::now() > self.halfway;
         let not_now =
