@@ -22,6 +22,7 @@
 //! | 9 | rank indexes of sets and hashes, and uniform random draws |
 //! | | changes of the catalog and of namespaces wait for the leases of the stores |
 //! | | aliases of search indexes, FT.ALTER and FT.TAGVALS |
+//! | | partial results of aggregations |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -144,6 +145,9 @@ pub const REGION_LOCKS: u32 = 8;
 /// From this level on, every store follows the search indexes of the catalog.
 #[doc(hidden)]
 pub const SEARCH: u32 = 8;
+
+/// From this level on, a store sends the groups or the first rows of an aggregation, not all rows.
+pub const PARTIAL_AGGREGATES: u32 = 9;
 
 /// From this level on, sets and hashes may have rank indexes, and SPOP draws by rank.
 pub const UNIFORM_DRAWS: u32 = 9;

@@ -6,8 +6,8 @@
 //! | --- | --- |
 //! | [`feed`] | what the readers of the change journal share |
 //! | [`gate`], [`refusals`], [`relays`] | SWAPDB's gate; refusals across Regions; waits on other stores |
-//! | [`search`] | the search indexes of this store, and the cursors of aggregations |
 //! | [`search_pins`] | the states that searches keep between their rounds |
+//! | [`search_cursors`], [`search`] | the cursors of aggregations; this store's search indexes |
 //! | [`shared`] | the one private struct that holds these, and all new state |
 //! | [`admin`] | the slow log, pauses, and the request to stop |
 //! | [`stats`], [`facts`] | counters, and what INFO tells |
@@ -30,6 +30,7 @@ pub(crate) mod relays;
 #[doc(hidden)]
 pub mod scripts;
 pub(crate) mod search;
+mod search_cursors;
 pub(crate) mod search_pins;
 #[doc(hidden)]
 pub mod services;

@@ -24,12 +24,13 @@ fn run(words: &[Bytes]) -> Result<(), Error> {
     let mut index = Index::create((0, 0), Definition::parse(&schema)?, &Cache::new(0), &batch);
     index.backfill(&documents, &batch, &|| false)?;
     let rows = BTreeMap::from_iter(batch.take().filter_map(|(key, value)| Some((key, value?))));
-    let scope = Scope::new(&index, (&rows, &documents), 0).limited(1 << 20, &|| false);
+    let memory = neokv_search::Memory::of(1 << 20);
+    let scope = Scope::new(&index, (&rows, &documents), 0).limited(&memory, &|| false);
     if let Ok(search) = Search::parse(index.definition(), words) {
         search.reply(vec![search.run(&scope, None)?], Protocol::Resp3);
     }
     let search = Search::parse_aggregate(index.definition(), words)?;
-    search.aggregate(vec![search.run(&scope, None)?], 1 << 20, &|| false).map(drop)
+    search.aggregate(vec![search.run(&scope, None)?], &memory, &|| false).map(drop)
 }
 
 fuzz_target!(|bytes: &[u8]| {

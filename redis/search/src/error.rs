@@ -20,6 +20,9 @@ pub enum Error {
     /// The search was interrupted by its caller.
     #[error("ERR Timeout limit was reached; narrow the query or raise TIMEOUT")]
     Timeout,
+    /// Other searches hold the memory that this one needs. Retry it later.
+    #[error("OOM searches and cursors have used up their memory; retry later, or raise --memory")]
+    OutOfMemory,
     /// An index row is corrupt. Drop the index and create it again.
     #[error("ERR the index is corrupt ({0}); drop it and create it again")]
     Corrupt(#[from] DecodeError),

@@ -16,7 +16,7 @@
 //!
 //! | module | what it is |
 //! | --- | --- |
-//! | `error`, `limits`, `words` | errors, limits, and reading arguments |
+//! | `error`, `memory`, `limits`, `words` | errors, limits, and reading arguments |
 //! | `source`, `keys` | the caller's rows and documents, and the keys of index rows |
 //! | `text`, `geo`, `vector` | words and patterns; positions; distances, codes and the graph |
 //! | `definition`, `alter` | FT.CREATE and FT.ALTER |
@@ -35,6 +35,7 @@
 //! * A search returns its whole result or an error. Only a graph approximates.
 //! * A reply depends only on the documents, not on their IDs or on how slots are shared out among
 //!   stores. A graph is the exception again.
+//! * Whatever a search keeps is counted in its [`Memory`], until it is dropped.
 //! * Any change to what is indexed of a document needs a new [`VERSION`].
 
 mod aggregate;
@@ -48,6 +49,7 @@ mod index;
 mod info;
 mod keys;
 mod limits;
+mod memory;
 mod part;
 mod query;
 mod reply;
@@ -62,6 +64,7 @@ pub use definition::Definition;
 pub use error::{Error, Result};
 pub use index::Index;
 pub use info::{Facts, Usage};
+pub use memory::{Held, Memory};
 pub use part::Part;
 pub use reply::Table;
 pub use run::Scope;

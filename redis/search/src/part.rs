@@ -1,19 +1,25 @@
 //! What one store has found, as it travels to the store that answers the client.
 
+mod partial;
+
 use std::cmp::Ordering;
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use neokv_resp::Reply;
-use prost::Message;
+use prost::encoding::{DecodeContext, WireType, skip_field};
+use prost::{DecodeError, Message};
 
+pub(crate) use self::partial::{Accumulator, Group, Partial, Row};
 use crate::error::{Result, corrupt};
 use crate::figures::Figures;
+use crate::memory::{Held, Measured, Memory};
+use crate::words::parse_double;
 
-/// What a result takes in memory besides its bytes.
-const OVERHEAD: usize = 96;
+/// What the reply will add to a hit or a row, in which their cells take no more than now.
+const REPLY_BYTES: usize = 192;
 
 /// The result of a [`Search`](crate::Search) over some slots.
-#[derive(Clone, PartialEq, Message)]
+#[derive(PartialEq, Message)]
 pub struct Part {
     /// How many documents match.
     #[prost(uint64, tag = "1")]
@@ -43,20 +49,88 @@ pub struct Part {
     pub(crate) backlog: u64,
     #[prost(message, optional, tag = "20")]
     pub(crate) figures: Option<Figures>,
+    /// For FT.AGGREGATE, in place of the hits.
+    #[prost(message, optional, tag = "30")]
+    pub(crate) partial: Option<Partial>,
+    /// Its memory on this store.
+    #[prost(message, optional, tag = "31")]
+    pub(crate) held: Option<Held>,
+}
+
+/// Every field of a message must be one. This one has no content, so nothing of it travels.
+impl Message for Held {
+    fn encode_raw(&self, _: &mut impl BufMut) {}
+
+    fn merge_field(
+        &mut self,
+        tag: u32,
+        wire_type: WireType,
+        buffer: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        skip_field(wire_type, tag, buffer, context)
+    }
+
+    fn encoded_len(&self) -> usize {
+        0
+    }
+
+    fn clear(&mut self) {}
+}
+
+/// Parts with the same content are equal, wherever they are counted.
+impl PartialEq for Held {
+    fn eq(&self, _: &Held) -> bool {
+        true
+    }
+}
+
+/// An encoded part that is counted until the transport drops it.
+struct Encoded {
+    bytes: Vec<u8>,
+    _held: Held,
+}
+
+impl AsRef<[u8]> for Encoded {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl Part {
-    /// Its encoding.
+    /// Its encoding, which nothing counts. That suits statistics, which are small.
     pub fn to_bytes(&self) -> Bytes {
         self.encode_to_vec().into()
     }
 
-    /// Decodes what [`Part::to_bytes`] has written.
+    /// Its encoding, which takes its place in the memory of its search.
     ///
     /// # Errors
-    /// The bytes are corrupt.
-    pub fn from_bytes(bytes: Bytes) -> Result<Part> {
-        Part::decode(bytes).map_err(|_| corrupt("another store's result cannot be decoded"))
+    /// The memory has no room for both.
+    pub fn into_bytes(mut self) -> Result<Bytes> {
+        let mut held = self.held.take().unwrap_or_default();
+        held.grow(self.encoded_len())?;
+        let bytes = self.encode_to_vec();
+        drop(self);
+        held.resize(bytes.len())?;
+        Ok(Bytes::from_owner(Encoded { bytes, _held: held }))
+    }
+
+    /// Decodes a part, and counts it in the memory of a search.
+    ///
+    /// # Errors
+    /// The bytes are corrupt, or the memory has no room.
+    pub fn from_bytes(bytes: &[u8], memory: &Memory) -> Result<Part> {
+        // Values are copied. As slices, a few rows in a cursor would keep the whole message.
+        let held = memory.hold(bytes.len().saturating_mul(2))?;
+        let part = Part::decode(bytes);
+        part.map_err(|_| corrupt("another store's result cannot be decoded"))?.counted_in(held)
+    }
+
+    /// Makes `held` count exactly this part, for as long as it exists.
+    pub(crate) fn counted_in(self, mut held: Held) -> Result<Part> {
+        held.resize(self.hits.heap_bytes() + self.partial.heap_bytes())?;
+        Ok(Part { held: Some(held), ..self })
     }
 
     /// Lets FT.INFO show that this many changed keys are not indexed yet.
@@ -111,10 +185,15 @@ pub(crate) struct Hit {
 }
 
 impl Hit {
+    /// All its memory.
     pub(crate) fn bytes(&self) -> usize {
-        OVERHEAD
-            + self.key.len()
-            + self.cells.iter().chain(&self.sort).map(Cell::bytes).sum::<usize>()
+        size_of::<Hit>() + self.heap_bytes()
+    }
+}
+
+impl Measured for Hit {
+    fn heap_bytes(&self) -> usize {
+        REPLY_BYTES + self.key.heap_bytes() + self.sort.heap_bytes() + self.cells.heap_bytes()
     }
 }
 
@@ -139,6 +218,13 @@ pub(crate) struct List {
     pub(crate) items: Vec<Cell>,
 }
 
+impl Measured for Cell {
+    fn heap_bytes(&self) -> usize {
+        let list = self.list.as_ref().map_or(0, |list| list.items.heap_bytes());
+        self.name.heap_bytes() + self.text.heap_bytes() + list
+    }
+}
+
 impl Cell {
     pub(crate) fn of_text(text: impl Into<Bytes>) -> Cell {
         Cell { text: Some(text.into()), ..Cell::default() }
@@ -146,6 +232,36 @@ impl Cell {
 
     pub(crate) fn of_number(number: f64) -> Cell {
         Cell { number: Some(number), ..Cell::default() }
+    }
+
+    pub(crate) fn of_list(items: Vec<Cell>) -> Cell {
+        Cell { list: Some(List { items }), ..Cell::default() }
+    }
+
+    /// No value at all. Unlike a plain null, it cannot be compared.
+    pub(crate) fn missing() -> Cell {
+        Cell::of_list(Vec::new())
+    }
+
+    pub(crate) fn is_missing(&self) -> bool {
+        self.list.is_some() && self.is_null()
+    }
+
+    /// A single value in the form that all equal ones share: without a name, and a number without
+    /// its text.
+    pub(crate) fn plain(&self) -> Cell {
+        let number = self.ordered_number();
+        Cell { number, text: self.text.clone().filter(|_| number.is_none()), ..Cell::default() }
+    }
+
+    /// Its number, with one form of zero and of NaN.
+    pub(crate) fn ordered_number(&self) -> Option<f64> {
+        self.number.map(|number| if number.is_nan() { f64::NAN } else { number + 0.0 })
+    }
+
+    /// Its number, or its text read as one.
+    pub(crate) fn to_number(&self) -> Option<f64> {
+        self.number.or_else(|| parse_double(self.text.as_ref()?))
     }
 
     pub(crate) fn named(self, name: impl Into<Bytes>) -> Cell {
@@ -178,40 +294,45 @@ impl Cell {
         }
     }
 
+    /// All its memory.
     pub(crate) fn bytes(&self) -> usize {
-        let text = self.text.as_ref().map_or(0, |text| size_of::<Bytes>() + text.len());
-        let items = self.list.iter().flat_map(|list| &list.items);
-        OVERHEAD + self.name.len() + text + items.map(Cell::bytes).sum::<usize>()
+        size_of::<Cell>() + self.heap_bytes()
     }
 
-    /// By their first values. Numbers come before texts. What has none is last, in either
-    /// direction.
+    /// The order of two single values. Numbers come before texts.
+    pub(crate) fn order_values(&self, other: &Cell) -> Ordering {
+        match (self.ordered_number(), other.ordered_number()) {
+            (Some(left), Some(right)) => left.total_cmp(&right),
+            (None, None) => self.text.cmp(&other.text),
+            (left, right) => right.is_some().cmp(&left.is_some()),
+        }
+    }
+
+    /// By their first values. What has none is last, in either direction.
     pub(crate) fn order(
         left: Option<&Cell>,
         right: Option<&Cell>,
         is_descending: bool,
     ) -> Ordering {
         match [left, right].map(|cell| cell?.values().first()) {
-            [Some(left), Some(right)] => {
-                let order = match (left.number, right.number) {
-                    (Some(left), Some(right)) => (left + 0.0).total_cmp(&(right + 0.0)),
-                    (None, None) => left.text.cmp(&right.text),
-                    (left, right) => right.is_some().cmp(&left.is_some()),
-                };
-                if is_descending { order.reverse() } else { order }
-            }
+            [Some(left), Some(right)] if is_descending => right.order_values(left),
+            [Some(left), Some(right)] => left.order_values(right),
             [left, right] => left.is_none().cmp(&right.is_none()),
         }
     }
 }
 
-/// A number with 12 significant digits. An integer keeps all of its own.
+/// A number as C's `%.12g` writes it. An integer of 64 bits keeps all its digits.
 pub(crate) fn format_number(number: f64) -> String {
-    let rounded = format!("{number:.11e}").parse().unwrap_or(number);
-    match number.abs() {
-        _ if number.is_nan() => "nan".into(),
-        size if size < 1e18 && size.fract() == 0.0 => (number + 0.0).to_string(),
-        size if (1e-5..1e18).contains(&size) => rounded.to_string(),
-        _ => format!("{rounded:e}"),
+    if number.abs() < i64::MAX as f64 && number.fract() == 0.0 {
+        return format!("{:.0}", number + 0.0);
+    }
+    let rounded = format!("{number:.11e}");
+    let Some((digits, exponent)) = rounded.split_once('e') else { return rounded.to_lowercase() };
+    match exponent.parse().unwrap_or(0) {
+        -4..12 => rounded.parse().unwrap_or(number).to_string(),
+        exponent => {
+            format!("{}e{exponent:+03}", digits.trim_end_matches('0').trim_end_matches('.'))
+        }
     }
 }

@@ -10,8 +10,11 @@ use crate::aggregate::Pipeline;
 use crate::definition::{Definition, Flag, Type};
 use crate::error::{Result, invalid, shown, unsupported};
 use crate::limits::MAX_RESULTS;
-use crate::part::{Cell, Hit};
+use crate::memory::{Held, Memory};
+use crate::part::{Cell, Hit, Row};
 use crate::query::{self, Node, Options, Query, Restrictions};
+use crate::source::KeyType;
+use crate::text;
 use crate::words::{Words, named};
 
 /// The most fields that one search may return or load.
@@ -19,6 +22,13 @@ const MAX_COLUMNS: usize = 2048;
 
 /// The most arguments of a search. A connection's thread parses them.
 const MAX_ARGUMENTS: usize = 32_768;
+
+/// The property that holds the key of a document.
+pub(crate) const KEY: &str = "__key";
+
+/// The memory that one byte of a query or an argument may take when it is parsed. A vector of bytes
+/// becomes one of doubles.
+const PARSED_BYTES: usize = 8;
 
 /// How the words of a query add up to a score.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +59,30 @@ pub(crate) struct Column {
     /// The name of a field or a distance, or a path.
     pub(crate) source: String,
     pub(crate) name: Bytes,
+    /// Set for a field of a hash that the steps of FT.AGGREGATE read without LOAD.
+    pub(crate) indexed: Option<Indexed>,
+}
+
+/// A field as the index has it: a number without its text, or a text that may be in lower case.
+#[derive(Clone, Debug)]
+pub(crate) struct Indexed {
+    pub(crate) field: u16,
+    is_lowered: bool,
+}
+
+impl Indexed {
+    fn of(definition: &Definition, name: &str) -> Option<Indexed> {
+        let field = definition.field(name).filter(|_| definition.on == KeyType::Hash)?;
+        let is_kept = match field.kind {
+            Type::Tag { .. } | Type::Text { .. } => true,
+            // Nothing has checked that the value of such a field is a number.
+            Type::Numeric => !field.has(Flag::NoIndex),
+            _ => false,
+        };
+        let keeps_case = field.has(Flag::Unnormalised) || field.has(Flag::CaseSensitive);
+        let is_lowered = field.has(Flag::Sortable) && !keeps_case;
+        (is_kept && name != KEY).then_some(Indexed { field: field.number, is_lowered })
+    }
 }
 
 /// Which command it is.
@@ -82,6 +116,10 @@ pub struct Search {
     /// Only keys after this one are hits.
     pub(crate) after: Option<Bytes>,
     timeout: Option<Duration>,
+    /// Whether a store sends the rows of FT.AGGREGATE as they are.
+    pub(crate) sends_rows: bool,
+    /// About how much memory its query takes.
+    query_bytes: usize,
 }
 
 impl Search {
@@ -100,6 +138,8 @@ impl Search {
             count: 0,
             after: None,
             timeout: None,
+            sends_rows: false,
+            query_bytes: 0,
         }
     }
 
@@ -131,6 +171,21 @@ impl Search {
         Search { after, count: count.min(MAX_RESULTS), ..Search::new(Purpose::Search) }
     }
 
+    /// Makes a store send the rows of FT.AGGREGATE, for a store that cannot merge anything else.
+    #[must_use]
+    pub fn sending_rows(self) -> Search {
+        Search { sends_rows: true, ..self }
+    }
+
+    /// Counts the search itself, for as long as the result is kept.
+    ///
+    /// # Errors
+    /// The memory has no room.
+    pub fn count_in(&self, memory: &Memory) -> Result<Held> {
+        let steps = if let Purpose::Aggregate(steps) = &self.purpose { steps.bytes() } else { 0 };
+        memory.hold(self.query_bytes + steps)
+    }
+
     /// The time that its client allows, if it has named one.
     pub fn timeout(&self) -> Option<Duration> {
         self.timeout
@@ -154,6 +209,7 @@ impl Search {
         if words.len() > MAX_ARGUMENTS {
             return invalid(format!("a search takes at most {MAX_ARGUMENTS} arguments"));
         }
+        let argument_bytes: usize = words.iter().map(Bytes::len).sum();
         let words = &mut Words(words);
         let text = words.word("the search")?;
         let searched = definition.fields.iter().filter(|it| it.is_text() && !it.has(Flag::NoIndex));
@@ -194,6 +250,7 @@ impl Search {
         self.dialect = options.dialect;
         self.query = query::parse(text, definition, &options)?;
         restrictions.narrow(&mut self.query);
+        self.query_bytes = argument_bytes + self.query.bytes();
         self.complete(definition, has_content)
     }
 
@@ -240,7 +297,7 @@ impl Search {
             return invalid(format!("a search may return at most {MAX_COLUMNS} fields"));
         } else if !self.columns.iter().any(|column| column.name == name) {
             let name = Bytes::copy_from_slice(name.as_bytes());
-            self.columns.push(Column { source: source.into(), name });
+            self.columns.push(Column { source: source.into(), name, indexed: None });
         }
         Ok(())
     }
@@ -265,7 +322,7 @@ impl Search {
                     || self.columns.iter().any(|column| column.name == name)
                     || implied.iter().any(|it| it == name)
                     || name == "__score" && self.shows_scores;
-                if definition.field(name).is_some() || name == "__key" {
+                if definition.field(name).is_some() || name == KEY {
                     implied.push(name.into());
                 } else if !is_known {
                     return invalid(format!("Property {} not loaded nor in schema", shown(name)));
@@ -275,9 +332,36 @@ impl Search {
             (self.shows_all, self.columns) = (false, Vec::new());
         }
         if self.shows_all || matches!(self.purpose, Purpose::Aggregate(_)) {
+            let loaded = self.columns.len();
             implied.iter().try_for_each(|name| self.add_column(name, name))?;
+            let distances = self.query.distances();
+            for column in self.columns.iter_mut().skip(loaded).filter(|_| !self.shows_all) {
+                let is_distance = distances.iter().any(|(name, _)| *name == column.source);
+                column.indexed = Indexed::of(definition, &column.source).filter(|_| !is_distance);
+            }
         }
         Ok(self)
+    }
+
+    /// Turns cells that were read from a document into those that the index has.
+    pub(crate) fn as_indexed(&self, cells: &mut [Cell]) {
+        for column in &self.columns {
+            let Some(indexed) = &column.indexed else { continue };
+            let Some(cell) = cells.iter_mut().find(|it| it.name == column.name) else { continue };
+            if cell.number.is_some() {
+                cell.text = None;
+            } else if indexed.is_lowered {
+                cell.text = cell.text.take().map(|it| text::lower(it.into()).into());
+            }
+        }
+    }
+
+    /// What the steps of FT.AGGREGATE get of a hit.
+    pub(crate) fn row(&self, Hit { key, mut cells, score, .. }: Hit) -> Row {
+        if self.shows_scores {
+            cells.push(Cell::of_number(score).named("__score"));
+        }
+        Row { rank: 0, key, cells }
     }
 
     /// The order of the reply. Ties are ordered by key, so all replicas agree.
@@ -292,4 +376,9 @@ impl Search {
         };
         order.then_with(|| left.key.cmp(&right.key))
     }
+}
+
+/// How many nodes a tree has.
+fn nodes(node: &Node) -> usize {
+    1 + node.children().iter().map(nodes).sum::<usize>()
 }

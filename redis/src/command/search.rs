@@ -300,11 +300,11 @@ fn read_cursor(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         _ => return Err(CommandError::Syntax),
     };
     let (indexes, count) = (&cx.host.services().state().indexes, count.filter(|count| *count > 0));
-    indexes.read_cursor(cursor(cx, args)?, count, cx.session.protocol).ok_or_else(no_cursor)
+    indexes.cursors.read(cursor(cx, args)?, count, cx.session.protocol).ok_or_else(no_cursor)
 }
 
 fn close_cursor(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
-    let was_open = cx.host.services().state().indexes.close_cursor(cursor(cx, args)?);
+    let was_open = cx.host.services().state().indexes.cursors.close(cursor(cx, args)?);
     was_open.then_some(Reply::Ok).ok_or_else(no_cursor)
 }
 

@@ -80,6 +80,8 @@ pub(crate) struct Shares {
     pub(crate) feed: usize,
     /// The cache of vector graphs.
     pub(crate) graphs: usize,
+    /// What all searches keep until their replies are made, and their cursors.
+    pub(crate) searches: usize,
     /// The slow log.
     pub(crate) slow_log: usize,
     /// The cached scripts of all namespaces.
@@ -112,6 +114,7 @@ impl Shares {
             watches: memory / 20,
             tracking: memory / 20,
             graphs: memory / 16,
+            searches: memory / 4,
             feed: (memory / 50).min(32 * MIB),
             slow_log: memory / 100,
             script_cache: memory / 20,
@@ -165,6 +168,20 @@ impl Budget {
 
     pub(crate) fn limit(&self) -> usize {
         self.limit
+    }
+
+    /// What all holders have together.
+    pub(crate) fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    /// The largest reservation that a namespace gets while nothing else is held.
+    pub(crate) fn largest(&self, namespace: u32) -> usize {
+        if namespace == OPEN_NAMESPACE { self.limit_of_large() } else { self.limit / 2 }
+    }
+
+    fn limit_of_large(&self) -> usize {
+        self.limit / 4 * 3
     }
 
     /// Whether memory that could not be refused has taken it over its limit.
@@ -265,7 +282,7 @@ impl Reservation {
         if !budget.has_share(self.namespace, more) {
             return Err(CommandError::custom(OVER_SHARE));
         }
-        let limit = if bytes <= SMALL { budget.limit } else { budget.limit / 4 * 3 };
+        let limit = if bytes <= SMALL { budget.limit } else { budget.limit_of_large() };
         let grow = |used: usize| used.checked_add(more).filter(|sum| *sum <= limit);
         let grown = budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow);
         grown.map_err(|_| CommandError::custom(EXHAUSTED))?;

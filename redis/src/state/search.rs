@@ -7,15 +7,14 @@ use std::sync::{Arc, Weak};
 use neokv_encoding::catalog::Catalog;
 use neokv_engine::FrozenEngine;
 use neokv_engine::backlog::{Backlog, PartId};
-use neokv_resp::{Protocol, Reply};
-use neokv_search::{Cache, Index, Table};
+use neokv_search::{Cache, Index, Memory};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::search_cursors::Cursors;
 use crate::catalog::indexes::{Recent, Uses};
-use crate::error::CommandError;
-use crate::process::budget::{Budget, Reservation, Shares};
+use crate::process::budget::{Budget, Shares};
 
 /// Writes never wait for a queue of at most this many keys.
 pub(crate) const MIN_QUEUE_LIMIT: usize = 8;
@@ -57,7 +56,9 @@ pub(crate) struct Indexes {
     pub(crate) status: Mutex<Status>,
     /// The batches of writes that have waited.
     pub(crate) throttled: AtomicU64,
-    cursors: Mutex<BTreeMap<(IndexId, u64), Cursor>>,
+    /// The memory of all searches and cursors.
+    pub(crate) budget: Arc<Budget>,
+    pub(crate) cursors: Cursors,
 }
 
 /// What a pass leaves to the next.
@@ -110,13 +111,6 @@ pub(crate) struct Status {
     pub(crate) is_catching_up: bool,
 }
 
-/// The rest of an aggregation.
-struct Cursor {
-    table: Table,
-    expires: Instant,
-    _memory: Reservation,
-}
-
 impl Default for Indexes {
     fn default() -> Indexes {
         Indexes::new(&Shares::default())
@@ -140,7 +134,8 @@ impl Indexes {
             backfilling: Mutex::default(),
             status: Mutex::default(),
             throttled: AtomicU64::new(0),
-            cursors: Mutex::default(),
+            budget: Budget::new(shares.searches),
+            cursors: Cursors::new(shares),
         }
     }
 
@@ -194,66 +189,14 @@ impl Indexes {
         self.queue_limit.load(Ordering::Relaxed) != usize::MAX
     }
 
-    /// Answers with the first page of a table, and keeps the rest under an ID made from `seed`.
-    pub(crate) fn open_cursor(
-        &self,
-        (index, seed): (IndexId, u64),
-        mut table: Table,
-        (budget, owner): (&Arc<Budget>, u32),
-        protocol: Protocol,
-    ) -> Result<Reply, CommandError> {
-        let page = table.read(None, protocol);
-        let Some(idle) = table.max_idle() else { return Ok(page) };
-        // Small enough for JavaScript's numbers.
-        let mut id = if table.is_empty() { 0 } else { seed >> 12 | 1 };
-        if id != 0 {
-            // A reservation counts in steps, and a small cursor must count too.
-            let mut memory = budget.reservation(owner);
-            memory.try_resize(table.bytes() + (4 << 10))?;
-            let mut cursors = self.cursors.lock();
-            while cursors.contains_key(&(index, id)) {
-                id += 1;
-            }
-            cursors.insert(
-                (index, id),
-                Cursor { table, expires: Instant::now() + idle, _memory: memory },
-            );
-        }
-        Ok(Reply::Array(vec![page, Reply::count(id)]))
-    }
-
-    /// The next page of a cursor; `None` if there is no such cursor.
-    pub(crate) fn read_cursor(
-        &self,
-        name: (IndexId, u64),
-        count: Option<usize>,
-        protocol: Protocol,
-    ) -> Option<Reply> {
-        let mut cursor = self.cursors.lock().remove(&name)?;
-        let page = cursor.table.read(count, protocol);
-        let id = if cursor.table.is_empty() { 0 } else { name.1 };
-        if id != 0 {
-            cursor.expires = Instant::now() + cursor.table.max_idle().unwrap_or_default();
-            self.cursors.lock().insert(name, cursor);
-        }
-        Some(Reply::Array(vec![page, Reply::count(id)]))
-    }
-
-    /// Returns whether there was such a cursor.
-    pub(crate) fn close_cursor(&self, name: (IndexId, u64)) -> bool {
-        let removed = self.cursors.lock().remove(&name);
-        removed.is_some()
-    }
-
-    /// How many cursors are open on the wanted indexes.
-    pub(crate) fn count_cursors(&self, is_wanted: impl Fn(IndexId) -> bool) -> u64 {
-        self.cursors.lock().keys().filter(|(index, _)| is_wanted(*index)).count() as u64
-    }
-
-    /// Drops the cursors that were idle for too long. Returns whether any are left.
-    pub(crate) fn expire_cursors(&self) -> bool {
-        let (mut cursors, now) = (self.cursors.lock(), Instant::now());
-        cursors.retain(|_, cursor| cursor.expires > now);
-        !cursors.is_empty()
+    /// The memory for one search of a namespace.
+    pub(crate) fn memory(&self, owner: u32, max_bytes: u64) -> Memory {
+        let max_bytes = usize::try_from(max_bytes).unwrap_or(usize::MAX);
+        // Beside a few small searches it reaches its own limit before that of the budget. So one
+        // that can never fit is told so, and does not retry.
+        let attainable = self.budget.largest(owner) / 8 * 7;
+        let mut reservation = self.budget.reservation(owner);
+        let reserve = move |bytes| reservation.try_resize(bytes).is_ok();
+        Memory::new(max_bytes.min(attainable), reserve)
     }
 }

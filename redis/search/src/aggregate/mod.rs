@@ -1,19 +1,48 @@
-//! The steps of FT.AGGREGATE. They run on the rows of all stores together.
+//! The steps of FT.AGGREGATE.
+//!
+//! Rows pass through the steps one at a time, and only a step that needs all rows keeps anything.
+//! Such a step ends a [`Stage`]. Each store runs the first stage on its own documents. The client's
+//! store merges what they have kept, and runs the other stages.
+//!
+//! | module | what it is |
+//! | --- | --- |
+//! | `dates`, `functions` | what an expression can call |
+//! | `expression`, `syntax` | the value and the text of an expression of APPLY or FILTER |
+//! | `sum`, `reducer`, `group` | GROUPBY |
+//! | `page` | SORTBY and LIMIT |
+//! | `stage` | running the steps |
 
-mod expression;
+mod dates;
+pub(crate) mod expression;
+mod functions;
 mod group;
+mod page;
+mod reducer;
+mod stage;
+mod sum;
+mod syntax;
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use self::expression::{Expression, is_true};
+use bytes::Bytes;
+
+use self::expression::Expression;
 use self::group::Grouping;
-use crate::error::{Error, Result, invalid, shown, unsupported};
-use crate::part::Cell;
+use self::page::Paging;
+use self::stage::Stage;
+use crate::error::{Result, invalid, shown, unsupported};
+use crate::limits::Limits;
+use crate::memory::Held;
+use crate::part::{Cell, Row};
 use crate::words::Words;
 
 /// The limit on the arguments of all steps together.
 const MAX_STEP_BYTES: usize = 64 << 10;
+
+/// The memory that one byte of those arguments may take when it is parsed.
+const PARSED_BYTES: usize = 128;
 
 /// The most words of the list of SORTBY or GROUPBY.
 const MAX_KEY_WORDS: usize = 64;
@@ -21,18 +50,28 @@ const MAX_KEY_WORDS: usize = 64;
 /// The default and the maximum of MAXIDLE.
 const MAX_IDLE: Duration = Duration::from_secs(300);
 
-pub(crate) type Row = Vec<Cell>;
-
 enum Step {
-    Apply(Expression, String),
+    /// With the name of its result.
+    Apply(Expression, Bytes),
     Filter(Expression),
     Group(Grouping),
-    /// Properties, each with whether its order is descending.
-    Sort(Vec<(String, bool)>),
-    Limit {
-        offset: usize,
-        count: usize,
-    },
+    Page(Paging),
+}
+
+/// A property to sort by.
+struct SortKey {
+    property: String,
+    is_descending: bool,
+}
+
+/// The rows that a stage has made.
+#[derive(Default)]
+pub(crate) struct Output {
+    /// The last is first, so they are taken from the end.
+    pub(crate) rows: Vec<Row>,
+    /// How many rows are on other pages.
+    pub(crate) skipped: u64,
+    pub(crate) held: Held,
 }
 
 #[derive(Default)]
@@ -66,87 +105,73 @@ impl Pipeline {
     }
 
     fn parse_step(&mut self, keyword: &str, words: &mut Words<'_>) -> Result<()> {
-        let step = match keyword {
+        match keyword {
             "APPLY" => {
                 let text = words.text(keyword)?;
                 let name = if words.eat("AS") { words.text("AS")? } else { text };
-                Step::Apply(Expression::parse(text.as_bytes())?, name.into())
+                let expression = Expression::parse(text.as_bytes())?;
+                self.steps.push(Step::Apply(expression, name.to_owned().into()));
             }
-            "FILTER" => Step::Filter(Expression::parse(words.word(keyword)?)?),
-            "GROUPBY" => Step::Group(Grouping::parse(words)?),
-            "LIMIT" => {
-                Step::Limit { offset: words.number(keyword)?, count: words.number(keyword)? }
-            }
-            "SORTBY" => {
-                let (mut listed, mut keys) =
-                    (words.counted_up_to(keyword, MAX_KEY_WORDS)?, Vec::new());
-                while !listed.is_empty() {
-                    keys.push((
-                        property(&mut listed, keyword)?,
-                        !listed.eat("ASC") && listed.eat("DESC"),
-                    ));
-                }
-                self.steps.push(Step::Sort(keys));
-                let count = if words.eat("MAX") { words.number("MAX")? } else { 0 };
-                Step::Limit { offset: 0, count: if count == 0 { usize::MAX } else { count } }
-            }
+            "FILTER" => self.steps.push(Step::Filter(Expression::parse(words.word(keyword)?)?)),
+            "GROUPBY" => self.steps.push(Step::Group(Grouping::parse(words)?)),
+            "LIMIT" => self.edit_paging(|paging| paging.parse_limit(words))?,
+            "SORTBY" => self.edit_paging(|paging| paging.parse_sort(words))?,
             "WITHCURSOR" => {
                 let count: usize = if words.eat("COUNT") { words.number("COUNT")? } else { 1000 };
                 let idle_ms = words.eat("MAXIDLE").then(|| words.number("MAXIDLE")).transpose()?;
                 let idle = idle_ms.filter(|it| *it > 0).map_or(MAX_IDLE, Duration::from_millis);
                 self.cursor = Some((count.max(1), idle.min(MAX_IDLE)));
-                return Ok(());
             }
-            "WITHCOUNT" | "WITHOUTCOUNT" => return Ok(()),
+            "WITHCOUNT" | "WITHOUTCOUNT" => {}
             other => return unsupported(other),
-        };
-        self.steps.push(step);
+        }
+        Ok(())
+    }
+
+    /// Changes the [`Paging`] after the last GROUPBY, which is added if there is none.
+    fn edit_paging(&mut self, edit: impl FnOnce(&mut Paging) -> Result<()>) -> Result<()> {
+        let last = self.steps.iter_mut().rfind(|it| matches!(it, Step::Group(_) | Step::Page(_)));
+        if let Some(Step::Page(paging)) = last {
+            return edit(paging);
+        }
+        let mut paging = Paging::ALL;
+        edit(&mut paging)?;
+        self.steps.push(Step::Page(paging));
         Ok(())
     }
 
     /// The properties that its steps read from the documents. Fails if a step reads one that a
     /// GROUPBY before it has dropped.
     pub(crate) fn inputs(&self) -> Result<Vec<&str>> {
-        let (mut inputs, mut defined, mut is_grouped) = (Vec::new(), BTreeSet::new(), false);
+        let mut inputs = Vec::new();
+        let mut defined = BTreeSet::new();
+        let mut is_grouped = false;
         for step in &self.steps {
-            for name in step.properties().into_iter().filter(|name| !defined.contains(name)) {
+            for name in step.properties().into_iter().filter(|it| !defined.contains(it.as_bytes()))
+            {
                 if is_grouped {
                     return invalid(format!("Property {} is not in the groups", shown(name)));
                 }
                 inputs.push(name);
             }
             if let Step::Apply(_, name) = step {
-                defined.insert(name.as_str());
-            } else if let Step::Group(Grouping { keys, reducers }) = step {
-                let names = keys.iter().chain(reducers.iter().map(|reducer| &reducer.name));
-                (defined, is_grouped) = (names.map(String::as_str).collect(), true);
+                defined.insert(&name[..]);
+            } else if let Step::Group(grouping) = step {
+                defined = grouping.names().map(str::as_bytes).collect();
+                is_grouped = true;
             }
         }
         Ok(inputs)
     }
 
-    /// Runs all steps. Returns the rows, and how many there were before the limits at the end.
-    pub(crate) fn run(
-        &self,
-        mut rows: Vec<Row>,
-        (max_bytes, is_interrupted): (usize, &dyn Fn() -> bool),
-    ) -> Result<(Vec<Row>, usize)> {
-        let (mut total, mut bytes) =
-            (rows.len(), rows.iter().flatten().map(Cell::bytes).sum::<usize>());
-        let check = &mut |added: &Cell| {
-            bytes = bytes.saturating_add(added.bytes());
-            if is_interrupted() {
-                Err(Error::Timeout)
-            } else {
-                crate::limits::check_bytes(bytes, max_bytes)
-            }
-        };
-        for step in &self.steps {
-            rows = step.apply(rows, check)?;
-            check(&Cell::default())?;
-            total = if let Step::Limit { .. } = step { total } else { rows.len() };
-        }
-        Ok((rows, total))
+    /// About how much memory its steps take.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes * PARSED_BYTES
+    }
+
+    /// The stage that takes the rows of the documents.
+    pub(crate) fn first_stage<'a>(&'a self, limits: &'a Limits<'a>) -> Stage<'a> {
+        Stage::new(&self.steps, limits)
     }
 }
 
@@ -154,54 +179,29 @@ impl Step {
     fn properties(&self) -> Vec<&str> {
         match self {
             Step::Apply(expression, _) | Step::Filter(expression) => expression.properties(),
-            Step::Group(Grouping { keys, reducers }) => {
-                let reduced = reducers.iter().filter_map(|it| Some(&it.input.as_ref()?.0));
-                keys.iter().chain(reduced).map(String::as_str).collect()
-            }
-            Step::Sort(keys) => keys.iter().map(|(name, _)| name.as_str()).collect(),
-            Step::Limit { .. } => Vec::new(),
+            Step::Group(grouping) => grouping.properties(),
+            Step::Page(paging) => paging.properties(),
         }
     }
+}
 
-    fn apply(
-        &self,
-        mut rows: Vec<Row>,
-        check: &mut dyn FnMut(&Cell) -> Result<()>,
-    ) -> Result<Vec<Row>> {
-        match self {
-            Step::Apply(expression, name) => {
-                let name = bytes::Bytes::from(name.clone());
-                for row in &mut rows {
-                    let cell = expression.evaluate(row)?.named(name.clone());
-                    check(&cell)?;
-                    row.retain(|old| old.name != name);
-                    row.push(cell);
-                }
-            }
-            Step::Filter(expression) => {
-                for row in std::mem::take(&mut rows) {
-                    let verdict = expression.evaluate(&row)?;
-                    check(&verdict)?;
-                    rows.extend(is_true(&verdict).then_some(row));
-                }
-            }
-            Step::Group(grouping) => return grouping.apply(&rows, check),
-            Step::Sort(keys) => rows.sort_by(|left, right| {
-                let order = |(name, descends): &(String, bool)| {
-                    Cell::order(cell_of(left, name), cell_of(right, name), *descends)
-                };
-                keys.iter().map(order).find(|it| it.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
-            }),
-            Step::Limit { offset, count } => {
-                return Ok(rows.into_iter().skip(*offset).take(*count).collect());
-            }
-        }
-        Ok(rows)
+impl SortKey {
+    fn parse(words: &mut Words<'_>, of: &str) -> Result<SortKey> {
+        let property = property(words, of)?;
+        Ok(SortKey { property, is_descending: !words.eat("ASC") && words.eat("DESC") })
     }
+}
+
+fn first_difference(mut orders: impl Iterator<Item = Ordering>) -> Ordering {
+    orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
 fn cell_of<'r>(row: &'r [Cell], name: &str) -> Option<&'r Cell> {
     row.iter().find(|cell| cell.name == name)
+}
+
+fn values_of<'r>(row: &'r [Cell], name: &str) -> &'r [Cell] {
+    cell_of(row, name).map_or(&[], Cell::values)
 }
 
 /// Takes the name of a property, with or without its `@`.

@@ -6,17 +6,20 @@
 //! 4. [`content`] reads what is returned of those.
 //!
 //! FT.INFO only [`counts`] the universe, and FT.TAGVALS lists its [`tags`].
+//!
+//! FT.AGGREGATE ranks nothing but neighbours. It takes each match through its first [`steps`].
 
 mod content;
 mod counts;
 mod matching;
 mod ranking;
 mod scores;
+mod steps;
 mod tags;
 mod vectors;
 
 use std::borrow::Cow;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -27,13 +30,12 @@ use roaring::RoaringBitmap;
 use crate::error::{Error, Result, corrupt};
 use crate::index::{Index, sizes};
 use crate::keys::{blocks_of, deadline, each_numbered};
-use crate::part::Part;
+use crate::limits::{Limits, STEPS_PER_CHECK};
+use crate::memory::{Held, Measured, Memory};
+use crate::part::{Hit, Part};
 use crate::query::{Node, Target};
 use crate::search::{Purpose, Search};
 use crate::source::{Document, Documents, Rows};
-
-/// The steps of work between two checks whether the search is interrupted.
-const STEPS_PER_CHECK: usize = 256;
 
 /// Which part of an index is searched, at which time and within which limits.
 pub struct Scope<'a> {
@@ -42,7 +44,7 @@ pub struct Scope<'a> {
     documents: &'a dyn Documents,
     /// In order.
     spans: Vec<Span>,
-    max_bytes: usize,
+    memory: Memory,
     is_interrupted: &'a dyn Fn() -> bool,
 }
 
@@ -61,8 +63,8 @@ impl<'a> Scope<'a> {
         (rows, documents): (&'a dyn Rows, &'a dyn Documents),
         now_ms: u64,
     ) -> Scope<'a> {
-        let (spans, max_bytes) = (Vec::new(), usize::MAX);
-        Scope { index, rows, documents, spans, max_bytes, is_interrupted: &|| false }
+        let memory = Memory::default();
+        Scope { index, rows, documents, spans: Vec::new(), memory, is_interrupted: &|| false }
             .of_slots([(0..SLOTS, now_ms)])
     }
 
@@ -73,10 +75,10 @@ impl<'a> Scope<'a> {
         Scope { spans: ranges.into_iter().map(span).collect(), ..self }
     }
 
-    /// Fails a search whose results take more than this many bytes, or that `is_interrupted`.
+    /// Fails a search for which `memory` has no room, or that `is_interrupted`.
     #[must_use]
-    pub fn limited(self, max_bytes: usize, is_interrupted: &'a dyn Fn() -> bool) -> Scope<'a> {
-        Scope { max_bytes, is_interrupted, ..self }
+    pub fn limited(self, memory: &Memory, is_interrupted: &'a dyn Fn() -> bool) -> Scope<'a> {
+        Scope { memory: memory.clone(), is_interrupted, ..self }
     }
 
     /// For each range of slots, the latest deadline that a search has taken for passed, or 0.
@@ -110,7 +112,12 @@ struct Run<'a> {
     expired: BTreeMap<u16, RoaringBitmap>,
     /// The vectors of the query that have a name.
     distances: Vec<(&'a str, &'a Target)>,
-    steps: Cell<usize>,
+    limits: Limits<'a>,
+    /// The most that was passed to [`Run::check_bytes`].
+    working: RefCell<Held>,
+    /// The largest document that was read. Only one is kept at a time.
+    document: RefCell<Held>,
+    _search: Held,
 }
 
 impl Search {
@@ -128,12 +135,22 @@ impl Search {
         }
         run.check_bytes(self.query.bytes())?;
         let found = run.matches(&self.query.filter, &run.universe)?;
+        if let Some(nearest) = &self.query.nearest {
+            let count = usize::try_from(found.len()).unwrap_or(usize::MAX).min(nearest.count);
+            run.check_bytes(count.saturating_mul(Hit::default().bytes()))?;
+        } else if let Purpose::Aggregate(pipeline) = &self.purpose
+            && !self.sends_rows
+        {
+            return run.first_stage(pipeline, &found, statistics);
+        }
         let (total, mut hits) = run.rank(found, statistics)?;
         // Only the part that covers everything knows which hits the page skips.
         let skipped =
             if scope.is_whole() && self.query.nearest.is_none() { self.offset } else { 0 };
         run.add_content(&mut hits, skipped)?;
-        Ok(Part { total, hits, ..Part::default() })
+        hits.shrink_to_fit();
+        drop(run.document.take());
+        Part { total, hits, ..Part::default() }.counted_in(run.take_working_memory())
     }
 
     /// Counts what scores depend on in a scope.
@@ -148,10 +165,19 @@ impl Search {
 impl<'a> Run<'a> {
     fn new(search: &'a Search, scope: &'a Scope<'a>) -> Result<Run<'a>> {
         let Scope { index, rows, .. } = *scope;
-        let (universe, expired, steps) =
-            (Cow::Borrowed(&index.ids.live), BTreeMap::new(), Cell::new(0));
-        let distances = search.query.distances();
-        let mut run = Run { search, scope, index, rows, universe, expired, distances, steps };
+        let mut run = Run {
+            search,
+            scope,
+            index,
+            rows,
+            universe: Cow::Borrowed(&index.ids.live),
+            expired: BTreeMap::new(),
+            distances: search.query.distances(),
+            limits: Limits::new(&scope.memory, scope.is_interrupted),
+            working: RefCell::new(scope.memory.empty()),
+            document: RefCell::new(scope.memory.empty()),
+            _search: search.count_in(&scope.memory)?,
+        };
         if search.needs_backfill() && run.stale_slots() > 0 {
             return Err(Error::Storage("its backfill is not complete".into()));
         }
@@ -232,23 +258,25 @@ impl<'a> Run<'a> {
         self.spend(STEPS_PER_CHECK / 4)?;
         let found = self.scope.documents.read(key, self.index.definition.on, paths)?;
         let mut document = found.ok_or(corrupt("an indexed key does not exist"))?;
+        let bytes = document.values.iter().map(|it| it.path.heap_bytes() + it.bytes.heap_bytes());
+        let bytes = size_of_val(&document.values[..]) + bytes.sum::<usize>();
+        self.document.borrow_mut().grow_to(bytes)?;
         document.values.retain(|value| !self.scope.has_expired(slot_of(key), value.expire_ms));
         Ok(document)
     }
 
     /// Counts work, and fails if the search is interrupted.
     fn spend(&self, steps: usize) -> Result<()> {
-        self.steps.update(|done| done + steps);
-        if self.steps.get() >= STEPS_PER_CHECK {
-            self.steps.set(0);
-            if (self.scope.is_interrupted)() {
-                return Err(Error::Timeout);
-            }
-        }
-        Ok(())
+        self.limits.spend(steps)
     }
 
+    /// Counts that the current phase keeps this many bytes in all, and fails if they do not fit.
     fn check_bytes(&self, bytes: usize) -> Result<()> {
-        crate::limits::check_bytes(bytes, self.scope.max_bytes)
+        self.working.borrow_mut().grow_to(bytes)
+    }
+
+    /// Ends a phase whose memory is still needed. The next one is counted on top of it.
+    fn take_working_memory(&self) -> Held {
+        self.working.replace(self.scope.memory.empty())
     }
 }

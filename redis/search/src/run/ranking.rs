@@ -47,7 +47,7 @@ impl Run<'_> {
         Ok((ids.len(), hits))
     }
 
-    fn score(&self, scores: &Scores, id: u32) -> f64 {
+    pub(super) fn score(&self, scores: &Scores, id: u32) -> f64 {
         scores.get(&id).copied().unwrap_or_else(|| self.base_score())
     }
 

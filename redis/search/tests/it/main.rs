@@ -3,7 +3,11 @@
 #[cfg(test)]
 mod aggregates;
 #[cfg(test)]
+mod expressions;
+#[cfg(test)]
 mod life;
+#[cfg(test)]
+mod memory;
 #[cfg(test)]
 mod model;
 #[cfg(test)]

@@ -306,7 +306,7 @@ fn a_search_at_a_limit_returns_no_part_of_its_result() {
     let mut store = shop();
     let search = Search::parse(store.index.definition(), &words("*")).unwrap();
     let run = |store: &Store, bytes, is_late| {
-        search.run(&store.scope(ALL).limited(bytes, &|| is_late), None)
+        search.run(&store.scope(ALL).limited(&neokv_search::Memory::of(bytes), &|| is_late), None)
     };
     assert!(run(&store, 500, false).unwrap_err().to_string().contains("more than 500 bytes"));
     assert_eq!(run(&store, usize::MAX, true), Err(Error::Timeout));
@@ -328,8 +328,10 @@ fn one_value_cannot_be_multiplied_beyond_the_limits() {
     let columns = String::from_iter((0..1000).map(|it| format!(" f{it}")));
     let search =
         Search::parse(store.index.definition(), &words(&format!("* RETURN 1000{columns}")));
-    let error =
-        search.unwrap().run(&store.scope(ALL).limited(50_000, &|| false), None).unwrap_err();
+    let error = search
+        .unwrap()
+        .run(&store.scope(ALL).limited(&neokv_search::Memory::of(50_000), &|| false), None)
+        .unwrap_err();
     assert!(error.to_string().contains("more than 50000 bytes"), "{error}");
 }
 

@@ -71,7 +71,7 @@ impl Store {
         let part = |slots: &Range<u16>| {
             let part = search
                 .run(&self.scope(slots.clone()), Some(&totals).filter(|_| shares.len() > 1))?;
-            Part::from_bytes(part.to_bytes())
+            Part::from_bytes(&part.into_bytes()?, &neokv_search::Memory::default())
         };
         shares.iter().map(part).collect()
     }

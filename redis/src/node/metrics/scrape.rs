@@ -86,6 +86,11 @@ const SEARCH_METRICS: &[Metric<Context>] = &[
         read: Read::WholeGauge(|it| it.index_status().failures),
     },
     Metric {
+        name: "neokv_search_memory_bytes",
+        help: "Memory that searches in progress and open cursors hold.",
+        read: Read::WholeGauge(|it| it.services.state().indexes.budget.used() as u64),
+    },
+    Metric {
         name: "neokv_search_queued_keys",
         help: "Changed keys that wait for the indexer.",
         read: Read::WholeGauge(|it| it.unindexed_keys()),

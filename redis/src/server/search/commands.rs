@@ -7,12 +7,13 @@ use bytes::Bytes;
 use neokv_encoding::audit::Actor;
 use neokv_encoding::catalog::INDEXES;
 use neokv_resp::{Protocol, Reply};
-use neokv_search::{Facts, Part, Search};
+use neokv_search::{Facts, Memory, Part, Search};
 use tokio::time::{Instant, sleep};
 
 use super::alteration;
 use super::coordinator::collect;
 use super::documents::Documents;
+use super::part;
 use crate::catalog::aliases;
 use crate::catalog::indexes::{self, Job, Listed, Task, refusal};
 use crate::command::{CommandResult, audit, catalog};
@@ -133,12 +134,17 @@ impl Request {
         Instant::now() + time.min(MAX_TIMEOUT)
     }
 
+    fn memory(&self) -> Memory {
+        part::memory(&self.context, self.namespace, self.context.max_reply_bytes())
+    }
+
     async fn ask(
         &self,
         index: &Listed,
         (kind, words): (Kind, Vec<Bytes>),
         search: &Search,
     ) -> Result<Vec<Part>, CommandError> {
+        let _search = search.count_in(&self.memory()).map_err(refusal)?;
         let (namespace, index, kind) = (self.namespace, index.number, kind.into());
         let request = SearchPart { namespace, index, kind, words, ..SearchPart::default() };
         collect(&self.context, request, search.needs_statistics(), self.end(search)).await
@@ -173,21 +179,22 @@ impl Request {
         end: Instant,
     ) -> CommandResult {
         let context = &self.context;
+        let memory = self.memory();
+        let _search = search.count_in(&memory).map_err(refusal)?;
         let _turn = loads::read_turn(context, self.namespace).await?;
-        let max_bytes = usize::try_from(context.max_reply_bytes()).unwrap_or(usize::MAX);
         let meter = context.services.tenants().meter(self.namespace);
         let work = move || {
             let _meter = meter;
-            search.aggregate(parts, max_bytes, &|| Instant::now() >= end)
+            search.aggregate(parts, &memory, &|| Instant::now() >= end)
         };
         let ran = neokv_raftstore::spawn_blocking(work).await;
         let table = ran.map_err(crashed)?;
-        let memory = (&context.clients.budget, self.actor.namespace.unwrap_or_default());
+        let owner = self.owner();
         let name = ((self.namespace, index.lineage), self.seed);
-        context.services.state().indexes.open_cursor(
+        context.services.state().indexes.cursors.open(
             name,
             table.map_err(refusal)?,
-            memory,
+            owner,
             self.protocol,
         )
     }

@@ -48,7 +48,8 @@ pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) 
             tracing::warn!(%error, "failed to update the search indexes; searches fail meanwhile");
         }
         has_failed = passed.is_err();
-        let (status, has_cursors) = (*shared.status.lock(), shared.expire_cursors());
+        let status = *shared.status.lock();
+        let has_cursors = shared.cursors.expire();
         let has_pins = pins.expire();
         let has_work =
             is_known && (status.stale_slots > 0 || context.engine.changed_keys().has_backlog());

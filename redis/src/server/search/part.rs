@@ -18,7 +18,7 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::region::Epoch;
 use neokv_engine::simulation::{self, Place};
 use neokv_raftstore::{ReadError, ReadPoint, Region, delay_at};
-use neokv_search::{Index, Part, Scope, Search};
+use neokv_search::{Index, Memory, Part, Scope, Search};
 use tokio::time::{Instant, sleep};
 
 use super::indexer;
@@ -43,6 +43,8 @@ const SETTLE_TIMEOUT: Duration = Duration::from_millis(250);
 pub(super) const CONFLICT: &str = "transactions across Regions keep changing its documents";
 
 const UNSETTLED: &str = "a write in flight may extend a deadline";
+
+const NO_MEMORY: &str = "other searches and cursors hold the memory that it needs";
 
 /// Why a store has no part.
 #[derive(Clone)]
@@ -77,6 +79,7 @@ impl From<neokv_search::Error> for Failure {
     fn from(error: neokv_search::Error) -> Failure {
         match error {
             neokv_search::Error::Storage(why) => Failure::NotNow(why),
+            neokv_search::Error::OutOfMemory => Failure::NotNow(NO_MEMORY.into()),
             other => Failure::Error(other.to_string()),
         }
     }
@@ -93,12 +96,18 @@ impl From<CommandError> for Failure {
 
 /// Answers another store.
 pub(crate) async fn respond(context: &Arc<Context>, request: SearchPart) -> Response {
-    match answer(context, Arc::new(request)).await {
-        Ok(part) => Response::Data(Data { bytes: part.to_bytes() }),
+    match answer(context, Arc::new(request)).await.and_then(|part| Ok(part.into_bytes()?)) {
+        Ok(bytes) => Response::Data(Data { bytes }),
         Err(Failure::NotNow(why)) => Response::NotNow(why),
         Err(Failure::Conflict) => Response::NotNow(CONFLICT.into()),
         Err(Failure::Error(text)) => Response::error(&text),
     }
+}
+
+/// The memory of one search of a stored namespace, from this store's budget.
+pub(super) fn memory(context: &Context, namespace: u32, max_bytes: u64) -> Memory {
+    let owner = context.services.databases.owner(namespace);
+    context.services.state().indexes.memory(owner, max_bytes)
 }
 
 /// Searches the Regions of a request.
@@ -302,11 +311,12 @@ async fn search(
     let (is_wanted, request) = (Arc::downgrade(&wanted), Arc::clone(request));
     let meter = context.services.tenants().meter(request.namespace);
     let engine = context.engine.clone();
+    let memory = memory(context, request.namespace, request.max_bytes);
     let work = move || {
         let _meter = meter;
         let is_interrupted = || is_wanted.strong_count() == 0 || Instant::now() >= deadline;
         let is_late = Instant::now() + Duration::from_millis(request.time_ms.into()) / 2 > deadline;
-        let ran = run(&request, (&view, &index), spans, &is_interrupted);
+        let ran = run(&request, (&view, &index), spans, &memory, &is_interrupted);
         let measure = |rows| super::source::size_of_rows(&engine, rows);
         let ran = ran.map(|(part, expired)| (part.with_sizes(index.id(), &measure), expired));
         ran.map_err(|error| Failure::from(error).unless_late(is_late))
@@ -327,21 +337,26 @@ fn run(
     request: &SearchPart,
     (view, index): (&View, &Index),
     spans: Vec<(std::ops::Range<u16>, u64)>,
+    memory: &Memory,
     is_interrupted: &dyn Fn() -> bool,
 ) -> neokv_search::Result<(Part, Vec<u64>)> {
     let SearchPart { namespace, max_bytes, ref words, .. } = *request;
     let search = match request.kind() {
         Kind::Search => Search::parse(index.definition(), words)?,
-        Kind::Aggregate => Search::parse_aggregate(index.definition(), words)?,
+        Kind::Aggregate if request.runs_steps => {
+            Search::parse_aggregate(index.definition(), words)?
+        }
+        Kind::Aggregate => Search::parse_aggregate(index.definition(), words)?.sending_rows(),
         Kind::Tags => Search::parse_tags(index.definition(), words)?,
         Kind::Info => Search::info(),
         Kind::Keys => Search::keys(words.first().cloned(), KEYS_PER_PAGE),
     };
     let rows = IndexRows(view.rows.as_ref().unwrap_or(&view.keys).snapshot());
-    let keys = Keys::for_reply(Stored { read: view.keys.snapshot(), namespace, max_bytes });
+    let keys = Keys::for_reply(Stored { read: view.keys.snapshot(), namespace, max_bytes }, memory);
     let scope = Scope::new(index, (&rows, &keys), 0).of_slots(spans);
-    let scope = scope.limited(usize::try_from(max_bytes).unwrap_or(usize::MAX), is_interrupted);
-    let statistics = request.statistics.clone().map(Part::from_bytes).transpose()?;
+    let scope = scope.limited(memory, is_interrupted);
+    let statistics =
+        request.statistics.as_ref().map(|it| Part::from_bytes(it, memory)).transpose()?;
     let part = match request.only_statistics {
         true => search.statistics(&scope)?,
         false => search.run(&scope, statistics.as_ref())?,

@@ -8,13 +8,16 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{decode_metadata_prefix, metadata_slot_prefix};
 use neokv_encoding::{DecodeError, metadata};
 use neokv_engine::{Direction, Durability, Engine, EngineError, KeyRange, Read};
-use neokv_search::{Batch, Document, Documents, Error, KeyType, Result, Rows, Visit};
+use neokv_search::{Batch, Document, Documents, Error, KeyType, Memory, Result, Rows, Visit};
 
 use crate::error::CommandError;
 
 /// The limit on what the indexer reads of one document. It must be the same on all stores, and
 /// above what an index accepts.
 const MAX_DOCUMENT_BYTES: u64 = 64 << 20;
+
+/// What a value of a document takes besides its bytes, while it is in two lists.
+const VALUE_BYTES: usize = 256;
 
 /// The index rows in one state of the engine, or in its newest.
 pub(super) struct IndexRows<'a>(pub(super) &'a dyn Read);
@@ -80,18 +83,20 @@ pub(super) fn storage(error: EngineError) -> Error {
 pub(super) struct Keys<'a> {
     stored: Stored<'a>,
     is_for_index: bool,
+    /// Counts a document while it is read.
+    memory: Memory,
 }
 
 impl<'a> Keys<'a> {
     /// Reads whole documents, or fails at the limit.
-    pub(super) fn for_reply(stored: Stored<'a>) -> Keys<'a> {
-        Keys { stored, is_for_index: false }
+    pub(super) fn for_reply(stored: Stored<'a>, memory: &Memory) -> Keys<'a> {
+        Keys { stored, is_for_index: false, memory: memory.clone() }
     }
 
     /// Of a hash beyond the limit, reads enough to tell when expiry makes it small enough.
     pub(super) fn for_index(read: &'a dyn Read, namespace: u32) -> Keys<'a> {
         let stored = Stored { read, namespace, max_bytes: MAX_DOCUMENT_BYTES };
-        Keys { stored, is_for_index: true }
+        Keys { stored, is_for_index: true, memory: Memory::default() }
     }
 }
 
@@ -100,7 +105,15 @@ impl Documents for Keys<'_> {
         let kind =
             if kind == KeyType::Json { metadata::KeyType::Json } else { metadata::KeyType::Hash };
         let mut values = Vec::new();
-        let mut found = self.stored.read((key, kind), paths, &mut push_to(&mut values));
+        let mut held = self.memory.empty();
+        let mut counted = Ok(());
+        let mut found = self.stored.read((key, kind), paths, &mut |path, value, expire_ms| {
+            if counted.is_ok() {
+                counted = held.grow(VALUE_BYTES + path.len() + value.len());
+                values.extend(counted.is_ok().then(|| (path.to_vec(), value, expire_ms)));
+            }
+        });
+        counted?;
         if let (Err(_), Some(names), metadata::KeyType::Hash) = (&found, paths, kind)
             && self.is_for_index
         {
