@@ -111,6 +111,8 @@ mod search_load;
 #[cfg(test)]
 mod search_life;
 #[cfg(test)]
+mod search_limits;
+#[cfg(test)]
 mod secret_rotation;
 #[cfg(test)]
 mod sentinel;
