@@ -131,7 +131,9 @@ fn substring(args: &Arguments<'_>) -> Result<Cell> {
     let offset = args.number(1)?.trunc();
     let count = args.number(2)?.trunc();
     let length = text.len() as f64;
-    let start = (if offset < 0.0 { length + offset } else { offset }).max(0.0).min(length);
+    let start = if offset < 0.0 { length + offset } else { offset };
+    // As in Redis, an offset outside the text gives nothing, on either side.
+    let start = if (0.0..length).contains(&start) { start } else { length };
     let end = (if count < 0.0 { length + count } else { start + count }).max(start).min(length);
     // A slice would keep the whole text, which nothing counts any more.
     Ok(Cell::of_text(text.get(start as usize..end as usize).unwrap_or_default().to_vec()))

@@ -79,6 +79,7 @@ fn functions_cut_and_count_texts() {
         ("substr('hello', 1, -1)", "ell"),
         ("substr('hello', -2, 9)", "lo"),
         ("substr('hello', 4, -3)", ""),
+        ("substr('hello', -6, 2)", ""),
         ("contains('aaa', 'aa')", "2"),
         ("contains('aaa', '')", "4"),
         ("lower(@n)", "Nil"),
