@@ -58,6 +58,8 @@ pub(crate) struct Indexes {
     pub(crate) throttled: AtomicU64,
     /// The memory of all searches and cursors.
     pub(crate) budget: Arc<Budget>,
+    /// Searches that have found no room in it try again one at a time.
+    pub(crate) memory_queue: tokio::sync::Mutex<()>,
     pub(crate) cursors: Cursors,
 }
 
@@ -135,6 +137,7 @@ impl Indexes {
             status: Mutex::default(),
             throttled: AtomicU64::new(0),
             budget: Budget::new(shares.searches),
+            memory_queue: tokio::sync::Mutex::default(),
             cursors: Cursors::new(shares),
         }
     }

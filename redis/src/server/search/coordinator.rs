@@ -16,6 +16,7 @@ use neokv_search::Part;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::part::{self, CONFLICT, Failure};
+use crate::catalog::indexes::refusal;
 use crate::error::CommandError;
 use crate::peers::rpc::search_part::Kind;
 use crate::peers::rpc::{
@@ -105,6 +106,7 @@ impl<'a> Attempts<'a> {
             |why: &str| CommandError::custom(format!("TRYAGAIN failed to search all keys: {why}"));
         self.try_once().await.map_err(|failure| match failure.unless_late(is_late) {
             Failure::Error(text) => Retry::Never(CommandError::custom(text)),
+            Failure::NoMemory => Retry::Never(refusal(neokv_search::Error::OutOfMemory)),
             Failure::Conflict => {
                 self.needs_locks = true;
                 Retry::After(Duration::ZERO, not_now(CONFLICT))

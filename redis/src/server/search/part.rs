@@ -19,7 +19,7 @@ use neokv_encoding::region::Epoch;
 use neokv_engine::simulation::{self, Place};
 use neokv_raftstore::{ReadError, ReadPoint, Region, delay_at};
 use neokv_search::{Index, Memory, Part, Scope, Search};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::indexer;
 use super::source::{IndexRows, Keys};
@@ -44,7 +44,8 @@ pub(super) const CONFLICT: &str = "transactions across Regions keep changing its
 
 const UNSETTLED: &str = "a write in flight may extend a deadline";
 
-const NO_MEMORY: &str = "other searches and cursors hold the memory that it needs";
+/// How long a search that has found no memory leaves others to return theirs.
+const MEMORY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Why a store has no part.
 #[derive(Clone)]
@@ -55,6 +56,8 @@ pub(crate) enum Failure {
     Conflict,
     /// The client gets this error.
     Error(String),
+    /// Other searches and cursors hold the memory that it needs.
+    NoMemory,
 }
 
 impl Failure {
@@ -79,7 +82,7 @@ impl From<neokv_search::Error> for Failure {
     fn from(error: neokv_search::Error) -> Failure {
         match error {
             neokv_search::Error::Storage(why) => Failure::NotNow(why),
-            neokv_search::Error::OutOfMemory => Failure::NotNow(NO_MEMORY.into()),
+            neokv_search::Error::OutOfMemory => Failure::NoMemory,
             other => Failure::Error(other.to_string()),
         }
     }
@@ -101,6 +104,7 @@ pub(crate) async fn respond(context: &Arc<Context>, request: SearchPart) -> Resp
         Err(Failure::NotNow(why)) => Response::NotNow(why),
         Err(Failure::Conflict) => Response::NotNow(CONFLICT.into()),
         Err(Failure::Error(text)) => Response::error(&text),
+        Err(Failure::NoMemory) => Response::error(&neokv_search::Error::OutOfMemory.to_string()),
     }
 }
 
@@ -110,11 +114,27 @@ pub(super) fn memory(context: &Context, namespace: u32, max_bytes: u64) -> Memor
     context.services.state().indexes.memory(owner, max_bytes)
 }
 
-/// Searches the Regions of a request.
+/// Searches the Regions of a request. If it finds no memory, it tries again in its turn: searches
+/// that all retried at once would keep each other from ever ending.
 pub(super) async fn answer(
     context: &Arc<Context>,
     request: Arc<SearchPart>,
 ) -> Result<Part, Failure> {
+    let deadline = Instant::now() + Duration::from_millis(request.time_ms.into());
+    let queue = &context.services.state().indexes.memory_queue;
+    let mut answer = answer_once(context, Arc::clone(&request)).await;
+    while matches!(answer, Err(Failure::NoMemory)) && Instant::now() + MEMORY_PAUSE < deadline {
+        sleep(MEMORY_PAUSE).await;
+        let Ok(_turn) = timeout_at(deadline, queue.lock()).await else { break };
+        let left = deadline.saturating_duration_since(Instant::now());
+        let time_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
+        let request = SearchPart { time_ms, ..SearchPart::clone(&request) };
+        answer = answer_once(context, Arc::new(request)).await;
+    }
+    answer
+}
+
+async fn answer_once(context: &Arc<Context>, request: Arc<SearchPart>) -> Result<Part, Failure> {
     let deadline = Instant::now() + Duration::from_millis(request.time_ms.into());
     match request.pin {
         None => answer_at_once(context, &request, deadline).await,
@@ -168,12 +188,15 @@ async fn search_pin(
         validate(context, request, &state).await?;
         state.is_valid = true;
     }
-    let part = search_state(context, request, &state, deadline).await?;
-    let part = part.ok_or_else(|| Failure::NotNow(UNSETTLED.into()))?;
-    if request.only_statistics {
+    let searched = search_state(context, request, &state, deadline).await;
+    let comes_again = match &searched {
+        Ok(_) => request.only_statistics,
+        Err(failure) => matches!(failure, Failure::NoMemory),
+    };
+    if comes_again {
         pins.keep(id, state, deadline);
     }
-    Ok(part)
+    searched?.ok_or_else(|| Failure::NotNow(UNSETTLED.into()))
 }
 
 /// Steps 1 to 3.
