@@ -64,6 +64,7 @@
 //! | `packed` | listpacks, ziplists, zipmaps and intsets |
 //! | `decode`, `encode` | one value to elements, and back |
 //! | `libraries` | function libraries, and their payloads |
+//! | `module` | what a module keeps outside the keyspace |
 //! | `reader`, `writer`, `dump` | files and payloads |
 //! | `compat` | what earlier releases promised |
 
@@ -79,6 +80,7 @@ mod format;
 mod input;
 mod libraries;
 mod lzf;
+mod module;
 mod packed;
 mod reader;
 mod string;
@@ -91,6 +93,7 @@ pub use dump::{Dump, DumpBuilder};
 pub use error::Error;
 pub use format::needs_redis_8_8;
 pub use libraries::{dump_libraries, parse_libraries};
+pub use module::{ModuleData, ModuleField};
 pub use reader::{Item, Reader};
 pub use value::{
     Consumer, Difference, Element, Group, Id, KeyHead, Pending, StreamInfo, Unsupported, ValueType,

@@ -9,6 +9,7 @@ use crate::format::{
     CHECKSUM_VERSION, REDIS_8_6_VERSION, VALKEY_VERSION, check_version, is_since, opcodes,
 };
 use crate::input::Input;
+use crate::module::{self, ModuleData};
 use crate::value::{Difference, Element, KeyHead, Unsupported};
 
 /// Length of the random mark that ends a transfer to a replica.
@@ -39,6 +40,8 @@ pub struct Reader<R> {
     value: Option<(Encoding, Vec<Difference>)>,
     /// The source behind the latest record, if that is a function library.
     library: Option<Vec<u8>>,
+    /// The data behind the latest record, if that is auxiliary data of a module.
+    module_data: Option<ModuleData>,
     is_aof_base: bool,
     redis_major: Option<u8>,
     has_ended: bool,
@@ -65,6 +68,7 @@ impl<R: Read> Reader<R> {
             database: 0,
             value: None,
             library: None,
+            module_data: None,
             is_aof_base: false,
             redis_major: None,
             has_ended: false,
@@ -95,6 +99,13 @@ impl<R: Read> Reader<R> {
         self.library.as_deref()
     }
 
+    /// The data that the latest record has reported as [`Unsupported::ModuleData`]. `None` if it
+    /// exceeds the limit, and after any other record.
+    #[doc(hidden)]
+    pub fn module_data(&self) -> Option<&ModuleData> {
+        self.module_data.as_ref()
+    }
+
     /// How many bytes have been decoded.
     pub fn offset(&self) -> u64 {
         self.input.source.offset()
@@ -112,6 +123,7 @@ impl<R: Read> Reader<R> {
     pub(crate) fn advance(&mut self, reads_json: bool) -> Result<Option<Item>, Error> {
         self.elements_lossy(|_| Ok::<(), Error>(()))?;
         self.library = None;
+        self.module_data = None;
         let (mut expire_ms, mut metadata) = (None, Vec::new());
         while !self.has_ended {
             let input = &mut self.input;
@@ -132,7 +144,9 @@ impl<R: Read> Reader<R> {
                 opcodes::IDLE => input.length().map(drop)?,
                 opcodes::FREQUENCY => input.byte().map(drop)?,
                 opcodes::MODULE_AUX => {
-                    let what = Unsupported::ModuleData(unsupported::module(input)?);
+                    let name;
+                    (name, self.module_data) = module::read(input)?;
+                    let what = Unsupported::ModuleData(name);
                     return Ok(Some(Item::Unsupported { what, key: None }));
                 }
                 opcodes::FUNCTIONS => {

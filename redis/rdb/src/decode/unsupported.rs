@@ -20,7 +20,7 @@ pub(crate) fn module(input: &mut Input<impl BufRead>) -> Result<String> {
 }
 
 /// Nine characters of six bits each, above ten bits of version.
-pub(super) fn module_name(id: u64) -> String {
+pub(crate) fn module_name(id: u64) -> String {
     name(id, 10..64, NAME_ALPHABET)
 }
 
