@@ -19,6 +19,7 @@ use sha2::{Digest as _, Sha256};
 
 use self::commands::{Commands, Fault};
 use crate::error::{ErrorKind, MigrateError};
+use crate::existing;
 use crate::follow::{self, Applier, EmptiedJson};
 use crate::loader::{Counts, INSTEAD_OF_AOF, Loader};
 use crate::options::Options;
@@ -118,6 +119,9 @@ impl Aof {
         };
         let mut sender = Sender::new(stores);
         counts.databases.iter().try_for_each(|database| sender.probe(*database))?;
+        if !options.replace && !options.full_copy && follow::positions(stores)?.is_empty() {
+            existing::check_index_names(&mut sender, &counts.indexes)?;
+        }
         let id = self.digest(&spans)?;
         let (mut applier, applied) = Applier::for_replay(stores, options, &self.place, &id)?;
         if let Some(applied) = applied {

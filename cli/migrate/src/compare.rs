@@ -41,7 +41,7 @@ pub struct Compared {
     pub keys: u64,
     /// Keys that differed, but were being written. A cut-over that succeeds leaves none.
     pub undecided: u64,
-    /// The other keys that differ, and the libraries.
+    /// The other keys that differ, and the libraries and indexes.
     pub differences: BTreeMap<Key, Difference>,
 }
 

@@ -9,6 +9,7 @@
 //! The fence makes the source refuse writes. Without it, the paused ones would be acknowledged
 //! after the pause, and never reach the target.
 
+mod indexes;
 mod source;
 mod watch;
 
@@ -28,6 +29,7 @@ use crate::listing::Lister;
 use crate::live::Live;
 use crate::options::Options;
 use crate::preflight::Preflight;
+use crate::search::Index;
 use crate::sender::{Batch, Sender, Stores};
 use crate::status::{Progress, Status};
 use crate::{fence, follow};
@@ -64,6 +66,8 @@ struct Import<'a, 's> {
     timeout: Duration,
     /// All databases in which the source was seen to have keys.
     databases: BTreeSet<u64>,
+    /// The search indexes of the source that have been compared.
+    indexes: Vec<Index>,
     /// The end of the pause, once the source is paused.
     deadline: Option<Instant>,
 }
@@ -87,6 +91,7 @@ pub fn run(
         status: Status::new(progress),
         timeout: lister.timeout,
         databases: BTreeSet::new(),
+        indexes: Vec::new(),
         deadline: None,
     };
     import.begin(lister)?;
@@ -123,6 +128,7 @@ impl Comparison<Import<'_, '_>> {
         self.scan_source()?;
         self.scan_target(lister)?;
         self.compare_libraries()?;
+        self.compare_indexes()?;
         self.end_scans()?;
         if options.is_dry_run || self.differs() {
             return Ok(None);
@@ -205,6 +211,7 @@ impl Comparison<Import<'_, '_>> {
             self.round()?;
         }
         self.compare_libraries()?;
+        self.compare_indexes()?;
         preflight.check_spans()?;
         self.sides.check_deadline()?;
         if self.differs() {

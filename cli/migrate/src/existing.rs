@@ -3,13 +3,15 @@
 //! A regular file is read twice, so each of its names is looked up before anything is written.
 //! Other sources are read once, and need a target without keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use neokv_inspect::show;
 use neokv_resp::client::Value;
 
 use crate::error::{ErrorKind, MigrateError};
+use crate::search;
+use crate::search::server::Server as _;
 use crate::sender::{Batch, Sender, Stores};
 
 const CHOOSE: &str = "add --replace to overwrite what has the same name, as when you repeat an \
@@ -17,6 +19,9 @@ const CHOOSE: &str = "add --replace to overwrite what has the same name, as when
 
 const CHOOSE_FOR_LIBRARY: &str = "add --replace to overwrite libraries of the same names, or \
     remove them from the target with FUNCTION DELETE; nothing was written";
+
+const CHOOSE_FOR_INDEX: &str = "add --replace to overwrite indexes and aliases of the same names, \
+    or remove them from the target; no key was written";
 
 /// The command that lists function libraries.
 pub(crate) const LIST_LIBRARIES: [&str; 3] = ["FUNCTION", "LIST", "WITHCODE"];
@@ -101,6 +106,24 @@ pub(crate) fn libraries_in(reply: &Value) -> Option<Libraries> {
 pub(crate) fn occupied(database: u64) -> MigrateError {
     let why = format!("database {database} has keys, and the source may have the same names");
     refused("the target is not empty", why, CHOOSE)
+}
+
+/// Fails if the target has an index with one of these names.
+pub(crate) fn check_index_names(
+    target: &mut Sender<'_>,
+    names: &BTreeSet<Bytes>,
+) -> Result<(), MigrateError> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let existing = target.index_names()?.unwrap_or_default();
+    existing.iter().find(|name| names.contains(*name)).map_or(Ok(()), |name| Err(other_index(name)))
+}
+
+/// The error for a name that the target uses for another search index than the source.
+pub(crate) fn other_index(name: &[u8]) -> MigrateError {
+    let why = format!("its {} may differ from that of the source", search::in_words(name));
+    refused("the target already has a search index", why, CHOOSE_FOR_INDEX)
 }
 
 /// Tells a user who may not look up keys how to import without that.

@@ -17,7 +17,8 @@
 //! | `redis`, `url` | a Redis client, and the address of a source |
 //! | `slot_map` | which server takes the writes of each slot |
 //! | `sender` | batches of commands to the target's leaders |
-//! | `existing` | keys and libraries that the target already has |
+//! | `search` | the definitions of search indexes |
+//! | `existing` | keys, libraries and indexes that the target already has |
 //! | `loader`, `library` | from RDB data to commands |
 //! | `file`, `live` | an RDB file, and a running server |
 //! | `fence` | a source that refuses writes after a cut-over |
@@ -59,6 +60,7 @@ pub mod options;
 pub mod preflight;
 #[doc(hidden)]
 pub mod redis;
+mod search;
 #[doc(hidden)]
 pub mod sender;
 mod slot_map;

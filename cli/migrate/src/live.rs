@@ -3,6 +3,7 @@
 //! A server sends the snapshot that it would send a replica. Hosted servers often refuse that, and
 //! are read with SCAN and DUMP instead, which is no snapshot. Kvrocks has a reader of its own.
 
+mod indexes;
 mod kvrocks;
 mod stream;
 
@@ -216,12 +217,16 @@ impl Live {
         server.check(loader)?;
         if !loader.options.scan && !server.is_kvrocks() {
             match server.request_snapshot() {
-                Ok(mut snapshot) => return loader.file(&mut snapshot, address, None).map(drop),
+                Ok(mut snapshot) => {
+                    self.copy_indexes(address, true, loader)?;
+                    return loader.file(&mut snapshot, address, None).map(drop);
+                }
                 Err(why) => loader.status.note(&format!(
                     "{address} sent no snapshot ({why}); copying with SCAN and DUMP"
                 )),
             };
         }
+        self.copy_indexes(address, false, loader)?;
         let mut server = self.open(address)?;
         server.scan(loader)?;
         // A replica may have lost its master meanwhile, and may have been emptied for a resync.

@@ -6,9 +6,11 @@
 //! | any other small value | RESTORE, in a batch |
 //! | a large value | RESTORE and then RESTORE … APPEND under a temporary name; RENAME |
 //! | a function library | FUNCTION LOAD |
+//! | a search index | FT.CREATE, and FT.ALIASUPDATE for each alias |
 
 mod failure;
 mod in_place;
+mod indexes;
 mod size;
 mod temporary;
 
@@ -16,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::sync::mpsc::SyncSender;
 
+use bytes::Bytes;
 use neokv_inspect::show::{self, Size};
 use neokv_rdb::{Difference, DumpBuilder, Element, Item, KeyHead, Reader, Unsupported, ValueType};
 
@@ -63,6 +66,12 @@ pub struct Counts {
     pub writes: u64,
     /// The names of the function libraries. Each master of a cluster has the same ones.
     pub libraries: BTreeSet<String>,
+    /// The names of the search indexes that have moved.
+    pub indexes: BTreeSet<Bytes>,
+    /// The same, and those that were left out.
+    pub(crate) seen_indexes: BTreeSet<Bytes>,
+    /// Whether the indexes are known from FT.INFO or another master, and not from this snapshot.
+    pub(crate) has_index_list: bool,
     /// The databases of the target that have got keys.
     pub databases: BTreeSet<u64>,
 }
@@ -133,6 +142,9 @@ impl Loader<'_, '_> {
                 None => return Ok(reader),
                 Some(Item::Unsupported { what: Unsupported::Functions(name), .. }) => {
                     self.library(name, reader.library(), place)?;
+                }
+                Some(Item::Unsupported { what: Unsupported::ModuleData(name), .. }) => {
+                    self.module_data(name, reader.module_data(), place)?;
                 }
                 Some(Item::Unsupported { what, key }) => self.unsupported(&what, key, place)?,
                 Some(Item::Key(key)) => {

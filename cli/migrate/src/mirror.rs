@@ -16,6 +16,7 @@ mod expiring;
 mod exporter;
 mod halt;
 mod imports;
+mod indexes;
 mod lag;
 mod nodes;
 mod origin;
@@ -42,6 +43,15 @@ use crate::redis::tls;
 use crate::status::{Progress, Status};
 use crate::target::WritePermit;
 use crate::url::{Role, Url};
+
+/// How an export begins. The fields are named after the flags of `neoctl export`.
+#[derive(Clone, Copy)]
+pub struct FollowOptions {
+    /// Delete what the target has, and copy the source from the start.
+    pub full_copy: bool,
+    /// Leave out and list the search indexes that the target refuses.
+    pub skip_unsupported: bool,
+}
 
 /// The target of an export. Each method is a dry run unless it is given a permit.
 pub struct Job {
@@ -75,13 +85,15 @@ impl Job {
     pub fn follow(
         &self,
         origin: &mut dyn Origin,
-        full_copy: bool,
+        options: FollowOptions,
         permit: Option<&dyn WritePermit>,
         progress: &mut dyn Progress,
     ) -> Result<Followed, MigrateError> {
         let lag = Lag::new(progress);
         self.with_target(&mut &lag, |target| {
-            Exporter::new(origin, target).follow(full_copy, permit.is_none(), &lag)
+            let mut exporter = Exporter::new(origin, target);
+            exporter.skips_unsupported = options.skip_unsupported;
+            exporter.follow(options.full_copy, permit.is_none(), &lag)
         })
     }
 

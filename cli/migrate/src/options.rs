@@ -3,12 +3,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// Why an index cannot move to or from another database.
+pub(crate) const NOT_IN_0: &str = "NeoKV has indexes only in database 0";
+
 /// What to import, and how. The fields are named after the flags of `neoctl import`.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// An RDB or append-only file, or `-` for standard input.
     pub file: Option<PathBuf>,
-    /// Keep the keys and function libraries that the target already has.
+    /// Keep the keys, function libraries and search indexes that the target already has.
     pub keep_existing: bool,
     /// Replace them.
     pub replace: bool,
@@ -36,7 +39,7 @@ pub struct Options {
     pub scan: bool,
     /// After the snapshot, keep applying the source's writes.
     pub follow: bool,
-    /// Delete the target's keys and functions, and copy the source from the start.
+    /// Delete the target's keys, functions and indexes, and copy the source from the start.
     pub full_copy: bool,
     /// Directory for what the source has sent and the target not yet taken.
     pub spool_dir: Option<PathBuf>,
@@ -63,5 +66,26 @@ impl Options {
     /// same name at first, but a client may create it meanwhile.
     pub(crate) fn overwrites(&self) -> bool {
         self.replace || self.in_place
+    }
+
+    /// Whether the search indexes are selected. They belong to database 0.
+    pub(crate) fn takes_indexes(&self) -> bool {
+        self.database.is_none_or(|selected| selected == 0)
+    }
+
+    /// Fails if the keys that the indexes cover go to a database that cannot have any.
+    pub(crate) fn check_index_database(&self) -> Result<(), String> {
+        if self.into_database.is_none_or(|it| it == 0) { Ok(()) } else { Err(NOT_IN_0.to_owned()) }
+    }
+
+    /// Whether a flush of one database of the source, or of all, empties database 0 of the target.
+    pub(crate) fn flushes_database_0(&self, flushed: Option<u64>) -> bool {
+        match self.database {
+            Some(selected) => {
+                flushed.is_none_or(|it| it == selected)
+                    && self.into_database.unwrap_or(selected) == 0
+            }
+            None => flushed.is_none_or(|it| it == 0),
+        }
     }
 }

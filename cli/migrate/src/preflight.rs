@@ -2,6 +2,8 @@
 //!
 //! No check changes either side, or makes the source fork.
 
+mod indexes;
+mod settings;
 mod source;
 
 use serde::Serialize;
@@ -90,7 +92,8 @@ impl<'a> Preflight<'a> {
     fn findings(&self) -> Result<Vec<Finding>, MigrateError> {
         let (is_new, mut checked) = (self.is_new()?, Vec::new());
         checked.push((Stops::Follow, checks::commands(self.stores)));
-        for Master { address, .. } in &self.live.masters()? {
+        let masters = self.live.masters()?;
+        for Master { address, .. } in &masters {
             let mut source = Source::open(self.live, address)?;
             checked.push((Stops::Follow, source.check_replication()));
             if is_new {
@@ -105,6 +108,14 @@ impl<'a> Preflight<'a> {
                 checked.push((Stops::CutOver, source.check_fence()));
             }
             let warnings = source.review_commands(self.placement.unit())?;
+            checked.extend(warnings.into_iter().map(|warning| (Stops::Nothing, Err(warning))));
+        }
+        // The masters of a cluster have the same indexes and settings, as a rule.
+        if let Some(Master { address, .. }) = masters.first() {
+            let findings = self.check_indexes(address, is_new)?;
+            checked.extend(findings.into_iter().map(|(stops, error)| (stops, Err(error))));
+            let mut target = self.stores.connect_to_any()?.1;
+            let warnings = settings::review(&mut self.live.connect(address)?, &mut target)?;
             checked.extend(warnings.into_iter().map(|warning| (Stops::Nothing, Err(warning))));
         }
         if is_new && !self.options.replace && !self.options.full_copy {

@@ -119,6 +119,11 @@ impl Connection {
         Ok(Connection { address: address.into(), socket, input: BytesMut::new() })
     }
 
+    /// Where it is connected to.
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
     /// Gives the password, if there is one.
     pub fn log_in(mut self, credentials: &Credentials) -> Result<Connection, MigrateError> {
         let password = credentials.password.as_ref().map(|password| password.as_encoded_bytes());

@@ -50,10 +50,10 @@ pub struct Import {
     #[arg(value_name = "FILE", value_parser = input::path())]
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     pub(crate) file: Option<PathBuf>,
-    /// Keep keys and function libraries that the target already has
+    /// Keep keys, function libraries and search indexes that the target already has
     #[arg(long)]
     pub(crate) keep_existing: bool,
-    /// Replace keys and function libraries that the target already has
+    /// Replace keys, function libraries and search indexes that the target already has
     #[arg(long, conflicts_with = "keep_existing")]
     pub(crate) replace: bool,
     /// Leave out and list what NeoKV cannot store or apply, such as module data; do not stop
@@ -107,7 +107,7 @@ pub struct Import {
     #[arg(long, requires = "from", help_heading = FOLLOW)]
     #[arg(conflicts_with_all = ["scan", "keep_existing", "allow_stale"])]
     pub(crate) follow: bool,
-    /// Delete the target's keys and functions, and copy the source from the start
+    /// Delete the target's keys, functions and indexes, and copy the source from the start
     #[arg(long, conflicts_with = "keep_existing", help_heading = FOLLOW)]
     pub(crate) full_copy: bool,
     /// Directory for what the source has sent and the target not yet taken [default: $TMPDIR]
@@ -219,9 +219,12 @@ pub struct Export {
     /// Copy the keys, then keep applying their changes; resumes where an earlier run stopped
     #[arg(long, group = "stage", requires = "to", help_heading = TO)]
     pub(crate) follow: bool,
-    /// Delete the target's keys and functions, and copy the source from the start
+    /// Delete the target's keys, functions and indexes, and copy the source from the start
     #[arg(long, conflicts_with = "cut_over", help_heading = TO)]
     pub(crate) full_copy: bool,
+    /// Leave out and list the search indexes that the target refuses; a cut-over still needs them
+    #[arg(long, conflicts_with = "cut_over", help_heading = TO)]
+    pub(crate) skip_unsupported: bool,
     /// Compare both sides, make the source refuse writes, and end the export
     #[arg(long, group = "stage", requires = "to", help_heading = TO)]
     pub(crate) cut_over: bool,
@@ -249,7 +252,7 @@ pub struct Export {
 }
 
 /// The options of an export into a server.
-const NOT_FOR_FILES: [&str; 14] = [
+const NOT_FOR_FILES: [&str; 15] = [
     "to",
     "to_password_file",
     "to_ca",
@@ -258,6 +261,7 @@ const NOT_FOR_FILES: [&str; 14] = [
     "to_key",
     "follow",
     "full_copy",
+    "skip_unsupported",
     "cut_over",
     "keep_source_writable",
     "max_pause",

@@ -271,7 +271,8 @@ fn no_variable_means_two_things() {
          keep-source-writable labels lost lost max-element-size max-pause max-pause \
          max-spool-size max-wait merge min-regions name new-token preflight quiet-period replace \
          replace replace \
-         replicas resume-writes reuse-keys scan skip-unsupported split split-size spool-dir \
+         replicas resume-writes reuse-keys scan skip-unsupported skip-unsupported split \
+         split-size spool-dir \
          store-limit to to to-ca to-cert to-key to-password-file to-skip-hostname-check \
          token-file watch without-source write yes"
     );

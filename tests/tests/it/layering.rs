@@ -82,6 +82,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "neokv-rdb",
             "neokv-redis",
             "neokv-resp",
+            "neokv-search",
         ],
     ),
     ("neotui", &["neokv-encoding", "neokv-inspect", "neokv-options", "neoctl"]),

@@ -12,6 +12,7 @@ mod json;
 mod kvrocks;
 mod mirror;
 mod save;
+mod search;
 mod sources;
 mod tls;
 mod users;

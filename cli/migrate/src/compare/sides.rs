@@ -36,6 +36,8 @@ pub enum Difference {
     Expiry,
     /// It names a function library that differs.
     Library,
+    /// It names a search index that differs, or lacks an alias.
+    Index,
 }
 
 impl Difference {
@@ -48,6 +50,7 @@ impl Difference {
             Difference::Value => "has another value",
             Difference::Expiry => "has another expiry time",
             Difference::Library => "is a function library that the target lacks in this form",
+            Difference::Index => "is a search index that the target lacks in this form",
         }
     }
 }

@@ -14,6 +14,8 @@ use crate::fence::{self, FENCE};
 use crate::listing::{SCAN_COUNT, databases_in};
 use crate::live::{Live, scan_page};
 use crate::redis::Connection;
+use crate::search::Index;
+use crate::search::server::Server as _;
 
 /// All masters. A standalone server is one that has every slot.
 pub(super) struct Source {
@@ -144,6 +146,14 @@ impl Master {
         self.select(database)?;
         let page = scan_page(&self.call(&["SCAN", cursor, "COUNT", SCAN_COUNT])?);
         page.ok_or_else(|| failed(&self.address, "unexpected reply to SCAN"))
+    }
+
+    /// Its search indexes.
+    pub(super) fn indexes(&mut self) -> Result<Vec<Index>, MigrateError> {
+        self.select(0)?;
+        let found =
+            self.connection.indexes().map_err(|error| failed(&self.address, error.why()))?;
+        Ok(found.into_iter().map(|it| it.index).collect())
     }
 
     /// The end of its replication stream.

@@ -5,10 +5,11 @@
 //! | a write | joins the batch |
 //! | SELECT | names the database of the writes after it |
 //! | MULTI … EXEC | its writes join the same batch, and share one position |
-//! | a flush, or FUNCTION | runs between two batches; it can be repeated after a kill |
+//! | a flush, FUNCTION or `FT.*` | runs between two batches; it can be repeated after a kill |
 //! | PING, REPLCONF, PUBLISH, SCRIPT, a read | only moves the position |
 //! | anything else | stops the import, or is left out with `--skip-unsupported` |
 
+mod catalog;
 mod journal;
 mod recopy;
 mod refusal;
@@ -25,7 +26,6 @@ use neokv_redis::command::declare::keys::keys;
 use neokv_redis::command::table::Declared;
 use neokv_redis::command::{Command, Handler, table};
 use neokv_redis::namespace::DATABASES;
-use neokv_resp::client::Value;
 use neokv_resp::{Parser, ParserLimits};
 
 use self::journal::Journal;
@@ -38,6 +38,7 @@ use super::unapplied;
 use crate::error::MigrateError;
 use crate::loader::{Counts, Loader, Output};
 use crate::options::Options;
+use crate::search::command::Change;
 use crate::sender::{Batch, Sender, Stores};
 use crate::status::Status;
 
@@ -59,6 +60,7 @@ enum Kind {
         is_all: bool,
     },
     Function,
+    Index(Change),
     Ignored,
     /// It is left out, for this reason.
     Skipped(&'static str),
@@ -100,6 +102,9 @@ pub(crate) fn check(
 ) -> Result<(), MigrateError> {
     let Some(words) = forms::translate(words.to_vec()).words else { return Ok(()) };
     let kind = kind(&words, loader.options).map_err(|why| unapplied(place, &name(&words), why))?;
+    if let Kind::Index(change) = kind {
+        return catalog::check(change, &words, (place, database), loader);
+    }
     if let (Kind::Skipped(why), true) = (kind, loader.options.is_dry_run) {
         loader.counts.unsupported += 1;
         loader.status.note(&format!("left out {}: {why}", journal::in_words(&words, database)));
@@ -111,6 +116,9 @@ fn kind(words: &[Bytes], options: &Options) -> Result<Kind, &'static str> {
     let refuse = |why| if options.skip_unsupported { Ok(Kind::Skipped(why)) } else { Err(why) };
     let first = words.first().map(|word| &word[..]).unwrap_or_default();
     let is = |name: &str| first.eq_ignore_ascii_case(name.as_bytes());
+    if let Some(change) = Change::of(words) {
+        return Ok(Kind::Index(change));
+    }
     let found = table::find(words).ok().map(|(_, command)| command);
     let Some(command) = found else {
         if is("restore-asking") || is("trimslots") {
@@ -248,7 +256,9 @@ impl<'a> Applier<'a> {
 
     fn commit(&mut self, end: u64) -> Result<(), MigrateError> {
         let Transaction { commands, .. } = self.transaction.take().unwrap_or_default();
-        if !commands.iter().any(|(kind, ..)| matches!(kind, Kind::Flush { .. } | Kind::Function)) {
+        let runs_alone =
+            |kind| matches!(kind, Kind::Flush { .. } | Kind::Function | Kind::Index(_));
+        if !commands.iter().any(|(kind, ..)| runs_alone(*kind)) {
             return self.run_all(commands, end);
         }
         // These cannot be part of a batch.
@@ -284,6 +294,9 @@ impl<'a> Applier<'a> {
                     self.delete_keys((!is_all).then_some(mark.database), end).map(Ok)?
                 }
                 Kind::Function => self.function(&words, end).map(Ok)?,
+                Kind::Index(change) => {
+                    self.change_index(change, &words, mark.database, end).map(Ok)?
+                }
                 Kind::Skipped(why) => self.skip(&words, mark.database, why),
                 Kind::Multi | Kind::Exec | Kind::Ignored => Ok(()),
             };
@@ -356,6 +369,7 @@ impl<'a> Applier<'a> {
     /// Flushes one database of the source, or all, for the command that ends at `end`.
     fn delete_keys(&mut self, database: Option<u64>, end: u64) -> Result<(), MigrateError> {
         self.flush()?;
+        self.flush_indexes(database, end)?;
         self.copies.is_outdated = true;
         self.sweep(database, end, true).map(drop)
     }
@@ -388,32 +402,6 @@ impl<'a> Applier<'a> {
             }
         }
         Ok(None)
-    }
-
-    /// Changes the libraries, in a form that has the same result if it is repeated.
-    fn function(&mut self, words: &[Bytes], end: u64) -> Result<(), MigrateError> {
-        self.flush()?;
-        if self.target.parts.iter().any(|part| part.record.mark.offset >= end) {
-            return Ok(());
-        }
-        self.target.verify()?;
-        let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-        let all: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
-        let repeatable: Vec<&[u8]> = match all[..] {
-            [first, verb, .., code] if is(verb, "LOAD") => vec![first, verb, b"REPLACE", code],
-            [first, verb, payload, ref policy @ ..]
-                if is(verb, "RESTORE") && !policy.iter().any(|word| is(word, "FLUSH")) =>
-            {
-                vec![first, verb, payload, b"REPLACE"]
-            }
-            _ => all,
-        };
-        match self.target.call(0, &repeatable)? {
-            Value::Error(why) if why != "ERR Library not found" => {
-                Err(unapplied(&self.place, "FUNCTION", &why))
-            }
-            _ => Ok(()),
-        }
     }
 
     /// Loads the RDB data that `read` hands to a loader. Expired keys are kept, because the
@@ -480,6 +468,9 @@ impl<'a> Applier<'a> {
 
     /// Makes the target ready for a first copy: refuses or deletes the keys that it has.
     pub(super) fn clear(&mut self) -> Result<(), MigrateError> {
+        if self.options.full_copy {
+            self.flush_indexes(None, u64::MAX)?;
+        }
         let Some(database) = self.sweep(None, u64::MAX, self.options.full_copy)? else {
             return Ok(());
         };

@@ -131,7 +131,13 @@ impl<'s> Replica<'s, '_> {
         self.note(&format!("copying the snapshot of {}", self.address));
         let address = self.address.as_str();
         shared.has_begun.store(true, Ordering::Relaxed);
+        let leads_indexes = self.applier.leads_indexes();
         let counts = self.applier.load(Status::new(&mut self.notes), |loader| {
+            if leads_indexes {
+                shared.live.copy_indexes(address, true, loader)?;
+            } else {
+                loader.counts.has_index_list = true;
+            }
             let ended = loader.file(&mut snapshot, address, None)?.expect_end();
             ended.map_err(|why| live::failed(address, why))
         })?;
@@ -143,6 +149,7 @@ impl<'s> Replica<'s, '_> {
         total.unsupported += counts.unsupported;
         total.other_databases += counts.other_databases;
         total.libraries.extend(counts.libraries);
+        total.indexes.extend(counts.indexes);
         total.databases.extend(counts.databases);
         Ok(link)
     }

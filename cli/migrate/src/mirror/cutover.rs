@@ -10,6 +10,7 @@
 
 use std::time::{Duration, Instant};
 
+use neokv_encoding::catalog::Catalog;
 use neokv_encoding::journal::{Effect, Id};
 use neokv_redis::fence;
 
@@ -21,6 +22,7 @@ use super::nodes::Request;
 use super::record::{MARKER, Phase, Record};
 use super::sides::Export;
 use super::sink::{Idle, Retry as _, Target};
+use crate::compare::sides::Difference;
 use crate::compare::{Compared, Comparison};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -169,12 +171,28 @@ impl Comparison<Export<'_, '_, '_>> {
         exporter.target.apply(&[], replay.applied, Idle::All)?;
         let catalog = exporter.origin.catalog()?;
         exporter.load_libraries(&catalog)?;
+        self.compare_indexes(&catalog, false)?;
         self.sides.check_pause()
+    }
+
+    /// Finds the source's indexes that the target lacks. Unless it is a dry run, the target first
+    /// gets those that it takes.
+    fn compare_indexes(&mut self, catalog: &Catalog, is_dry_run: bool) -> Result<()> {
+        let exporter = &mut *self.sides.exporter;
+        if !is_dry_run {
+            exporter.load_indexes(catalog)?;
+        }
+        for name in exporter.missing_indexes(catalog)? {
+            self.found.differences.insert((0, name.to_vec()), Difference::Index);
+        }
+        Ok(())
     }
 }
 
 impl Exporter<'_, '_> {
     pub(super) fn cut_over(mut self, stop: Stop, is_dry_run: bool) -> Result<CutOver> {
+        // An index that the target refuses is reported as a difference.
+        self.skips_unsupported = true;
         let outcome = self.try_cut_over(stop, is_dry_run);
         if !outcome.as_ref().is_ok_and(|it| it.is_cut_over)
             && self.origin.catalog().is_ok_and(|it| fence::is_set(&it, self.scope.namespace))
@@ -228,6 +246,8 @@ impl Exporter<'_, '_> {
         }
         let (mut comparison, mut stopped) =
             (Comparison::of_export(self, replay, is_dry_run)?, None);
+        let catalog = comparison.sides.exporter.origin.catalog()?;
+        comparison.compare_indexes(&catalog, is_dry_run)?;
         if !is_dry_run
             && let Stop::Fence(limit) = stop
             && let Some((keys, took)) = comparison.converge(limit)?

@@ -18,11 +18,12 @@ use super::sink::{Flush, Idle, Retry, Target, Write};
 use crate::compare::sides::items;
 use crate::error::MigrateError;
 use crate::now_ms;
+use crate::search::{self, Index};
 
 /// A unit is held back until it is whole, or has this weight.
 const UNIT_BYTES: usize = 16 << 20;
 
-/// How often idle positions move, and libraries and the eviction policy are checked.
+/// How often idle positions move, and libraries, indexes and the eviction policy are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long one read of the feed waits for a change.
@@ -47,6 +48,10 @@ pub(super) struct Exporter<'o, 'a> {
     pub last_write: Position,
     /// The libraries that the target was last given.
     libraries: Option<Vec<u8>>,
+    /// The search indexes that the target was last given.
+    pub indexes: Option<Vec<Index>>,
+    /// Whether an index that the target refuses is only listed.
+    pub skips_unsupported: bool,
     counts: Followed,
 }
 
@@ -85,7 +90,16 @@ impl<'a> Retry<'a> for Exporter<'_, 'a> {
 impl<'o, 'a> Exporter<'o, 'a> {
     pub(super) fn new(origin: &'o mut dyn Origin, target: Target<'a>) -> Exporter<'o, 'a> {
         let (scope, (last_write, counts)) = (origin.scope().clone(), Default::default());
-        Exporter { origin, scope, target, last_write, libraries: None, counts }
+        Exporter {
+            origin,
+            scope,
+            target,
+            last_write,
+            libraries: None,
+            indexes: None,
+            skips_unsupported: false,
+            counts,
+        }
     }
 
     pub(super) fn follow(
@@ -97,6 +111,7 @@ impl<'o, 'a> Exporter<'o, 'a> {
         let resumed = self.retry(|it| it.check(full_copy))?;
         self.counts.is_resumed = resumed.is_some();
         if is_dry_run {
+            self.retry(Self::rehearse_indexes)?;
             return self.rehearse(resumed).map(|()| self.counts);
         }
         let copy = resumed.map_or_else(|| self.copy(), Ok)?.copy;
@@ -182,7 +197,7 @@ impl<'o, 'a> Exporter<'o, 'a> {
         let nodes = &mut self.target.nodes;
         let place = nodes.place.clone();
         let occupied = |why: &str| {
-            let hint = "add --full-copy to DELETE its keys and functions first";
+            let hint = "add --full-copy to DELETE its keys, functions and search indexes first";
             Err(failed("the target is not empty", &place, why, hint).into())
         };
         for database in nodes.databases()? {
@@ -190,6 +205,9 @@ impl<'o, 'a> Exporter<'o, 'a> {
         }
         if nodes.on_each(&["FUNCTION", "LIST"])?.iter().any(|it| !items(it).is_empty()) {
             return occupied("it has function libraries");
+        }
+        if let Some(name) = self.foreign_index()? {
+            return occupied(&format!("it has the {}", search::in_words(&name)));
         }
         Ok(())
     }
@@ -208,6 +226,11 @@ impl<'o, 'a> Exporter<'o, 'a> {
     /// Empties the target and copies a cut. The phase ends only after the last change that the cut
     /// may hold, so that no later run needs to know the cut.
     fn copy(&mut self) -> Result<Record> {
+        // An index that the target refuses stops the export before any key is deleted or written.
+        self.retry(|it| {
+            let catalog = it.origin.catalog()?;
+            it.load_indexes(&catalog)
+        })?;
         if self.target.nodes.is_neokv {
             self.retry(Self::enter_import_mode)?;
         }
@@ -275,6 +298,7 @@ impl<'o, 'a> Exporter<'o, 'a> {
         let mut replay = Replay::after(record);
         // The target may have lost them with its latest writes.
         self.libraries = None;
+        self.indexes = None;
         loop {
             self.target.nodes.expect_no_eviction()?;
             if self.target.nodes.lacks_import_mode()? {
@@ -286,6 +310,7 @@ impl<'o, 'a> Exporter<'o, 'a> {
             let asked = Instant::now();
             if let Ok(catalog) = self.origin.catalog() {
                 self.load_libraries(&catalog)?;
+                self.load_indexes(&catalog)?;
             }
             let next_poll = Instant::now() + POLL_INTERVAL.max(asked.elapsed() * 10);
             while Instant::now() < next_poll {

@@ -30,6 +30,9 @@ const CUT_OVER: [&str; 7] = [
 const FENCE: [&str; 2] =
     ["CONFIG GET min-replicas-to-write", "CONFIG SET min-replicas-to-write preflight"];
 
+/// Commands that NeoKV lacks, but that these checks run themselves.
+const OWN_COMMANDS: [&str; 2] = ["FT.CONFIG", "FT.SYNDUMP"];
+
 const NO_CUT_OVER: &str = "the source cannot be cut over";
 
 /// A connection to a master.
@@ -123,6 +126,10 @@ impl<'a> Source<'a> {
             let [name, _, Value::Array(flags), first, last, ..] = &fields[..] else { continue };
             let name = name.as_text().unwrap_or_default().to_uppercase();
             let has = |flag: &str| flags.iter().any(|it| it.as_text() == Some(flag));
+            // The nodes of a cluster send each other search commands that begin with `_`.
+            if OWN_COMMANDS.contains(&name.as_str()) || name.starts_with("_FT.") {
+                continue;
+            }
             if table::lookup(name.as_bytes()).is_none() {
                 missing.extend((has("write") || has("readonly")).then_some(name));
             } else if name == "EXEC" || ((first != last || has("movablekeys")) && name != "EXISTS")

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use neokv_resp::client::Value;
 
-use super::{AGAIN, RETRY_INTERVAL, Sender, TEMPORARY, is_pushback};
+use super::{AGAIN, MIN_REPLY_TIMEOUT, RETRY_INTERVAL, Sender, TEMPORARY, is_pushback};
 use crate::error::{ErrorKind, MigrateError};
 use crate::redis;
 
@@ -16,6 +16,12 @@ pub(crate) type Request = (u16, Vec<u8>);
 type Failure = (String, String);
 
 impl Sender<'_> {
+    /// Runs a command that names no key, and can be repeated without harm. An error is a reply.
+    pub(crate) fn call_any(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, MigrateError> {
+        let patience = self.stores.timeout().max(MIN_REPLY_TIMEOUT);
+        Ok(self.exchange(&[(0, redis::encode(words))], patience)?.pop().unwrap_or(Value::Nil))
+    }
+
     /// Sends requests to their leaders at the same time, and returns their replies, lasting errors
     /// included. Fails once none has been answered for `patience`.
     pub(crate) fn exchange(

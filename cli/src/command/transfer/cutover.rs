@@ -54,7 +54,7 @@ impl DifferingKey {
         for DifferingKey { database, key, difference } in differences {
             let (key, how) = (escape::quoted(&key.0), difference.in_words());
             page.verbatim(&match difference {
-                Difference::Library => format!("{key} {how}"),
+                Difference::Library | Difference::Index => format!("{key} {how}"),
                 _ => format!("key {key} of database {database} {how}"),
             });
         }

@@ -7,7 +7,7 @@ use std::path::Path;
 use neokv_backup::create::read_catalog;
 use neokv_backup::cut::{self, Cut};
 use neokv_backup::snapshot::Snapshot;
-use neokv_encoding::catalog::LIBRARIES;
+use neokv_encoding::catalog::{Catalog, INDEXES, LIBRARIES};
 use neokv_encoding::family::Family;
 use neokv_encoding::key::decode_slot_stats;
 use neokv_engine::KeyRange;
@@ -25,7 +25,7 @@ use crate::error::{CliError, missing};
 use crate::output::amount::Size;
 use crate::output::json::Number;
 use crate::output::table::Page;
-use crate::output::{Answer, print};
+use crate::output::{Answer, escape, print};
 use crate::redis::Credentials;
 
 /// What was written, or in a dry run would be.
@@ -38,6 +38,8 @@ struct Exported {
     expired: Number,
     /// Function libraries.
     libraries: Number,
+    /// The names of the search indexes, which an RDB file of NeoKV does not hold.
+    indexes_left_out: Vec<String>,
     bytes: Number,
     /// The ID after which the change feed has exactly what the file lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -90,6 +92,7 @@ pub(super) fn run(
             job.write_file(progress)
         }
     })?;
+    let indexes_left_out = name_indexes(&catalog, namespace, environment);
     let exported = Exported {
         file: file.display().to_string(),
         namespace,
@@ -97,6 +100,7 @@ pub(super) fn run(
         keys: Number(written.keys),
         expired: Number(written.expired),
         libraries: Number(libraries.len() as u64),
+        indexes_left_out,
         bytes: Number(written.bytes),
         feed_id: feed_id.map(|id| id.to_string()),
         version: written.version,
@@ -110,6 +114,23 @@ pub(super) fn run(
     // The servers need not keep their snapshots while somebody reads in a pager.
     drop(cut);
     print(&exported, None, &args.output, environment)
+}
+
+/// Notes each search index of a namespace, and returns their names.
+fn name_indexes(
+    catalog: &Catalog,
+    namespace: u32,
+    environment: &mut Environment<'_>,
+) -> Vec<String> {
+    let names = Vec::from_iter(catalog.entries(namespace, INDEXES).map(|it| it.0.to_owned()));
+    for name in &names {
+        environment.note(&format!(
+            "the file lacks the search index {}; create it again after loading the file, or use \
+             export --to",
+            escape::quoted(name.as_bytes())
+        ));
+    }
+    names
 }
 
 /// The namespace to export. `import` takes it from the token, so a token here is likely meant to.
@@ -176,6 +197,10 @@ impl Answer for Exported {
             ("expired", self.expired.to_string(), "left out"),
             ("libraries", self.libraries.to_string(), "of functions"),
         ];
+        if !self.indexes_left_out.is_empty() {
+            let count = self.indexes_left_out.len().to_string();
+            facts.push(("indexes", count, "left out, and listed on stderr"));
+        }
         facts.extend(self.feed_id.clone().map(|id| ("feed ID", id, "")));
         page.facts(&facts);
         if self.dry_run {

@@ -28,6 +28,8 @@ struct Imported {
     other_databases: Number,
     /// Function libraries, including those that `--keep-existing` has kept.
     libraries: Number,
+    /// Search indexes, counted in the same way.
+    indexes: Number,
     /// Write commands of an append-only file, which follow its `keys`.
     #[serde(skip_serializing_if = "Option::is_none")]
     writes: Option<Number>,
@@ -89,6 +91,7 @@ fn answer(job: &Job, counts: Counts) -> Imported {
         unsupported: Number(counts.unsupported),
         other_databases: Number(counts.other_databases),
         libraries: Number(counts.libraries.len() as u64),
+        indexes: Number(counts.indexes.len() as u64),
         writes: job.options.is_aof.then_some(Number(counts.writes)),
         databases: counts.databases.into_iter().map(Number).collect(),
     }
@@ -111,6 +114,9 @@ impl Answer for Imported {
         facts.extend(self.writes.map(|it| ("writes", it.to_string(), "commands after those keys")));
         if self.libraries.0 > 0 {
             facts.push(("libraries", self.libraries.to_string(), "of functions"));
+        }
+        if self.indexes.0 > 0 {
+            facts.push(("indexes", self.indexes.to_string(), "for search"));
         }
         let left_out = [
             ("kept", self.kept, "already in the target, and not replaced"),

@@ -10,7 +10,7 @@ use neokv_encoding::catalog::Catalog;
 use neokv_encoding::journal::feed::FeedError;
 use neokv_encoding::journal::{self, Id};
 use neokv_migrate::error::MigrateError;
-use neokv_migrate::mirror::{self, Answered, Job, Origin, Quiet, Scope, Stop};
+use neokv_migrate::mirror::{self, Answered, FollowOptions, Job, Origin, Quiet, Scope, Stop};
 use neokv_migrate::target::WritePermit;
 use neokv_redis::fence;
 use serde::Serialize;
@@ -101,7 +101,9 @@ pub(super) fn run(
             format!("make the namespace refuse all writes, and end the export to {to}")
         }
         (true, _) => format!("end the export to {to}, and let its keys expire"),
-        (false, true) => format!("delete the keys and functions of {to}, and export to it"),
+        (false, true) => {
+            format!("delete the keys, functions and indexes of {to}, and export to it")
+        }
         (false, false) => format!("write the keys of a namespace and their changes to {to}"),
     });
     let token = plan.allow(args.guard, environment)?;
@@ -110,7 +112,9 @@ pub(super) fn run(
     let mut source = source.transpose()?;
     let progress = &mut Stderr::new(environment.stderr, environment.stderr_is_terminal);
     if let Some(mut source) = source.take_if(|_| options.follow) {
-        let done = job.follow(&mut source, options.full_copy, permit, progress)?;
+        let Export { full_copy, skip_unsupported, .. } = *options;
+        let how = FollowOptions { full_copy, skip_unsupported };
+        let done = job.follow(&mut source, how, permit, progress)?;
         let (keys, effects) = (Number(done.keys), Number(done.effects));
         let (namespace, is_resumed) = (source.scope.namespace, done.is_resumed);
         let answer = Followed { to, namespace, dry_run, is_resumed, keys, effects };

@@ -1,0 +1,92 @@
+//! The settings of a source that its clients would miss. No import copies a setting.
+
+use neokv_resp::client::Value;
+
+use crate::compare::sides::items;
+use crate::error::{ErrorKind, MigrateError};
+use crate::redis::Connection;
+
+/// A setting that changes what clients see.
+struct Setting {
+    name: &'static str,
+    /// Its value in a Redis that was not configured.
+    default: &'static str,
+    /// Its name for FT.CONFIG, which RediSearch has in place of CONFIG before Redis 8.
+    search_name: Option<&'static str>,
+    hint: &'static str,
+}
+
+const AS_OPTION: &str = "set it on the target too, if the application relies on it";
+
+const SETTINGS: [Setting; 9] = [
+    Setting::of_redis(
+        "maxmemory-policy",
+        "noeviction",
+        "NeoKV never evicts keys; give them an expiry if the application relies on eviction",
+    ),
+    Setting::of_redis("notify-keyspace-events", "", AS_OPTION),
+    Setting::of_redis("timeout", "0", AS_OPTION),
+    Setting::of_redis("busy-reply-threshold", "5000", AS_OPTION),
+    Setting::of_redis("proto-max-bulk-len", "536870912", AS_OPTION),
+    Setting::of_search(
+        "search-default-dialect",
+        "DEFAULT_DIALECT",
+        "1",
+        "NeoKV's default is 1; add DIALECT to every query",
+    ),
+    Setting::of_search(
+        "search-default-scorer",
+        "DEFAULT_SCORER",
+        "BM25STD",
+        "NeoKV's default is BM25STD; add SCORER to every query",
+    ),
+    Setting::of_search("search-min-prefix", "MINPREFIX", "2", OTHER_MATCHES),
+    Setting::of_search("search-min-stem-len", "MINSTEMLEN", "4", OTHER_MATCHES),
+];
+
+const OTHER_MATCHES: &str = "NeoKV lacks this setting, so short words may find other documents";
+
+impl Setting {
+    const fn of_redis(name: &'static str, default: &'static str, hint: &'static str) -> Setting {
+        Setting { name, default, search_name: None, hint }
+    }
+
+    const fn of_search(
+        name: &'static str,
+        search_name: &'static str,
+        default: &'static str,
+        hint: &'static str,
+    ) -> Setting {
+        Setting { name, default, search_name: Some(search_name), hint }
+    }
+
+    /// Its value on a server, if that tells.
+    fn read(&self, server: &mut Connection) -> Result<Option<String>, MigrateError> {
+        let value = |pair: &Value| items(pair).get(1)?.as_text().map(str::to_owned);
+        let found = value(&server.call(&["CONFIG", "GET", self.name])?);
+        let Some(name) = self.search_name.filter(|_| found.is_none()) else { return Ok(found) };
+        Ok(items(&server.call(&["FT.CONFIG", "GET", name])?).first().and_then(value))
+    }
+}
+
+/// A warning for each of the source's settings with neither Redis's default nor the target's value.
+pub(super) fn review(
+    source: &mut Connection,
+    target: &mut Connection,
+) -> Result<Vec<MigrateError>, MigrateError> {
+    let mut warnings = Vec::new();
+    for setting in &SETTINGS {
+        let value = setting.read(source).map_err(crate::live::of_source)?;
+        let Some(value) = value.filter(|value| value != setting.default) else { continue };
+        if setting.read(target)?.as_ref() != Some(&value) {
+            warnings.push(MigrateError::Failed {
+                code: ErrorKind::Redis,
+                what: "a setting of the source does not move",
+                place: source.address().to_owned(),
+                why: format!("{} is {value}", setting.name),
+                hint: setting.hint,
+            });
+        }
+    }
+    Ok(warnings)
+}
