@@ -345,3 +345,18 @@ fn an_export_names_the_indexes_that_it_cannot_take_along() {
     run_all(&mut source.connect().unwrap(), &["FT.DROPINDEX books"]);
     assert_eq!(succeed(&source, &cut_over).0["is_cut_over"], true);
 }
+
+/// Both directions rebuild a definition from FT.INFO, which must therefore show these options.
+#[test]
+fn an_index_keeps_its_filter_and_its_score_field() {
+    let create = "FT.CREATE books FILTER @year<1900 SCORE_FIELD rank SCHEMA year NUMERIC";
+    let source = neokv_with(&[JOURNAL, create, BOOK, "HSET book:2 year 1999"]);
+    let imported = neokv(&[]);
+    succeed(&imported, &["import", "--from", &url(&source), "-w"]);
+    let exported = neokv_with(&[]);
+    let _tool = following(&source, &["export", "--to", &url(&exported)]);
+    for target in [&imported, &exported] {
+        assert_eq!(search(target, "books", "*"), FOUND);
+        assert!(definition(target, "books").contains("rank"));
+    }
+}
