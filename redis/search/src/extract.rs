@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use neokv_encoding::double::encode_key;
 use neokv_encoding::search::{HIDDEN, Kind, Size, SortValue, Summary, WHOLE_KEY};
 use neokv_encoding::slot::slot_of;
-use serde_json::Value as Json;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::definition::{Definition, Field, Flag, Type};
 use crate::error::{Error, Result, invalid, shown};
 use crate::geo::Place;
+use crate::json;
 use crate::keys::{entry, term_entry};
 use crate::source::{Document, KeyType};
 use crate::text;
@@ -105,30 +105,12 @@ impl Definition {
         &self,
         field: &'d Field,
         document: &'d Document,
-    ) -> Result<Vec<Cow<'d, [u8]>>> {
-        let values = document.at(&field.path).map(|value| &value.bytes[..]);
+    ) -> Box<dyn Iterator<Item = Result<Cow<'d, [u8]>>> + 'd> {
         if self.on == KeyType::Hash {
-            return Ok(values.map(Cow::Borrowed).collect());
+            return Box::new(document.at(&field.path).map(|value| Ok(value.bytes[..].into())));
         }
-        let mut scalars = Vec::new();
-        for value in values {
-            let items = match serde_json::from_slice(value) {
-                Ok(Json::Array(items)) => items,
-                Ok(other) => vec![other],
-                Err(_) => return invalid("the value is not JSON"),
-            };
-            for item in items {
-                let text = match (item, field.kind) {
-                    (Json::Null, _) => continue,
-                    (Json::String(text), Type::Tag { .. } | Type::Text { .. } | Type::Geo) => text,
-                    (Json::Number(number), Type::Tag { .. } | Type::Numeric) => number.to_string(),
-                    (Json::Bool(flag), Type::Tag { .. }) => flag.to_string(),
-                    _ => return invalid(format!("{} is no {}", shown(value), field.kind.name())),
-                };
-                scalars.push(Cow::Owned(text.into_bytes()));
-            }
-        }
-        Ok(scalars)
+        let items = document.matches(&field.path).flat_map(json::flatten);
+        Box::new(items.filter(|item| *item != b"null").map(|item| json_text(field, item)))
     }
 
     /// The vector of a field, if the document has one.
@@ -137,7 +119,10 @@ impl Definition {
         (field, space): (&Field, &Space),
         document: &Document,
     ) -> Result<Option<Vec<f64>>> {
-        let mut values = document.at(&field.path).map(|value| &value.bytes[..]);
+        let mut values: Box<dyn Iterator<Item = &[u8]>> = match self.on {
+            KeyType::Hash => Box::new(document.at(&field.path).map(|value| &value.bytes[..])),
+            KeyType::Json => Box::new(document.matches(&field.path)),
+        };
         match (values.next(), values.next(), self.on) {
             (None, ..) | (Some(b"null"), None, KeyType::Json) => Ok(None),
             (Some(text), None, KeyType::Json) => space.decode_json(text).map(Some),
@@ -150,6 +135,17 @@ impl Definition {
     pub(crate) fn words(&self, text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
         text::words(text).filter(|word| !self.is_stop_word(word))
     }
+}
+
+/// The text of a JSON value that suits a field.
+fn json_text<'d>(field: &Field, value: &'d [u8]) -> Result<Cow<'d, [u8]>> {
+    let text = match (value, field.kind) {
+        ([b'"', ..], Type::Tag { .. } | Type::Text { .. } | Type::Geo) => json::string(value),
+        ([b'-' | b'0'..=b'9', ..], Type::Tag { .. } | Type::Numeric) => Some(value.into()),
+        (b"true" | b"false", Type::Tag { .. }) => Some(value.into()),
+        _ => None,
+    };
+    text.map_or_else(|| invalid(format!("{} is no {}", shown(value), field.kind.name())), Ok)
 }
 
 /// What a value is sorted by.
@@ -183,11 +179,15 @@ impl Extracted {
             }
             return Ok(None);
         }
-        let values = definition.scalars(field, document)?;
-        for value in values.iter().filter(|_| !field.has(Flag::NoIndex)) {
-            self.add_value(definition, field, value)?;
+        let mut sorted_by = None;
+        for value in definition.scalars(field, document) {
+            let value = value?;
+            sorted_by.get_or_insert_with(|| sort_text(field, &value));
+            if !field.has(Flag::NoIndex) {
+                self.add_value(definition, field, &value)?;
+            }
         }
-        Ok(values.first().map(|first| sort_text(field, first)))
+        Ok(sorted_by)
     }
 
     fn add_value(&mut self, definition: &Definition, field: &Field, value: &[u8]) -> Result<()> {

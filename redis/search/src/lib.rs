@@ -18,6 +18,7 @@
 //! | --- | --- |
 //! | `error`, `memory`, `limits`, `words` | errors, limits, and reading arguments |
 //! | `source`, `keys` | the caller's rows and documents, and the keys of index rows |
+//! | `json` | the JSON values of a document |
 //! | `text`, `geo`, `vector` | words and patterns; positions; distances, codes and the graph |
 //! | `definition`, `alter` | FT.CREATE and FT.ALTER |
 //! | `extract` | what is indexed of a document |
@@ -47,6 +48,7 @@ mod figures;
 mod geo;
 mod index;
 mod info;
+mod json;
 mod keys;
 mod limits;
 mod memory;

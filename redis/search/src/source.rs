@@ -49,7 +49,7 @@ impl Rows for BTreeMap<Vec<u8>, Vec<u8>> {
 pub enum KeyType {
     /// A path is the name of a field.
     Hash,
-    /// A path is a JSONPath, and each match is a value in JSON.
+    /// A path is a JSONPath. Each line of a value is one match, in JSON without whitespace.
     Json,
 }
 

@@ -17,7 +17,8 @@ pub use super::json::indexed::check_path;
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, View, ViewSource};
 
-/// Receives a path, a value, and the time at which that expires or 0.
+/// Receives a path, a value, and the time at which that expires or 0. The value at a JSONPath has
+/// one match on each line.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], Bytes, u64);
 
 /// The keys of one stored namespace.
@@ -52,7 +53,7 @@ impl Stored<'_> {
         let header = record.as_deref().map(decode_deadlines).transpose()?;
         let Some((KeyType::Json, deadlines)) = header else { return Ok(None) };
         let paths = paths.unwrap_or(&["$"]);
-        indexed::each_match(&view, &key, paths, |path, value| visit(path.as_bytes(), value, 0))?;
+        indexed::each_path(&view, &key, paths, |path, value| visit(path.as_bytes(), value, 0))?;
         Ok(Some(deadlines.gone_ms()))
     }
 

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::Run;
 use crate::definition::Type;
 use crate::error::Result;
+use crate::json;
 use crate::part::{Cell, Hit, List};
 use crate::query::Target;
 use crate::search::Column;
@@ -111,10 +112,9 @@ impl Run<'_> {
         if self.index.definition.on == KeyType::Hash {
             return Some((first, false));
         } else if self.search.dialect >= 3 {
-            let all = Vec::from_iter(document.at(path).map(|value| &value.bytes[..]));
-            return Some(([&b"["[..], &all.join(&b','), b"]"].concat().into(), false));
+            return Some((document.all_matches(path), false));
         }
-        scalar(first)
+        json::scalar(document.first_match(path)?)
     }
 
     /// Gives the cell of a JSON path its values, unless it is the only one. Arrays are flattened.
@@ -126,12 +126,9 @@ impl Run<'_> {
         mut held: usize,
     ) -> Result<Option<Cell>> {
         let mut items = Vec::new();
-        for value in document.at(path) {
-            let texts = match serde_json::from_slice::<Vec<serde_json::Value>>(&value.bytes) {
-                Ok(array) => array.iter().map(|item| item.to_string().into()).collect(),
-                Err(_) => vec![value.bytes.clone()],
-            };
-            for (text, is_number) in texts.into_iter().filter_map(scalar) {
+        for value in document.matches(path).flat_map(json::flatten) {
+            self.spend(1)?;
+            if let Some((text, is_number)) = json::scalar(Bytes::copy_from_slice(value)) {
                 let number = parse_double(&text).filter(|_| is_number);
                 let item = Cell { number, ..Cell::of_text(text) };
                 held += item.bytes();
@@ -156,16 +153,5 @@ impl Run<'_> {
                 cells.push(Cell::of_text(value.bytes).named(value.path));
             }
         }
-    }
-}
-
-/// A JSON value as a client gets it, and whether it may be a number. `None` for null.
-fn scalar(json: Bytes) -> Option<(Bytes, bool)> {
-    match &json[..] {
-        b"null" => None,
-        b"true" => Some(("1".into(), true)),
-        b"false" => Some(("0".into(), true)),
-        [b'"', ..] => Some((serde_json::from_slice::<String>(&json).ok()?.into(), false)),
-        _ => Some((json, true)),
     }
 }

@@ -249,7 +249,8 @@ impl Run<'_> {
 
     fn is_near(&self, near: &Near, field: &Field, document: &Document) -> Result<bool> {
         let definition = &self.index.definition;
-        for value in definition.scalars(field, document)? {
+        for value in definition.scalars(field, document) {
+            let value = value?;
             let mut positions = vec![Vec::new(); near.words.len()];
             for (position, found) in definition.words(&value).enumerate() {
                 let has_stem = |stem: &[u8]| *text::stem(definition.stemmer(), &found) == *stem;

@@ -162,8 +162,8 @@ impl Run<'_> {
             Some(SortValue::Text(text)) => Some(Cell::of_text(text.to_vec())),
             Some(SortValue::TooLong) => {
                 let document = self.document(summary.key, Some(&[&field.path]))?;
-                let values = definition.scalars(field, &document)?;
-                values.first().map(|first| Cell::of_text(sort_text(field, first)))
+                let first = definition.scalars(field, &document).next().transpose()?;
+                first.map(|first| Cell::of_text(sort_text(field, &first)))
             }
         })
     }

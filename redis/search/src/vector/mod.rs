@@ -135,8 +135,10 @@ impl Space {
     /// Decodes a JSON array. Its numbers are rounded to the field's type, as those of a query are.
     #[expect(clippy::cast_possible_truncation, reason = "rounding is the purpose")]
     pub(crate) fn decode_json(&self, text: &[u8]) -> Result<Vec<f64>> {
-        let parsed = serde_json::from_slice::<Vec<f64>>(text).ok();
-        let Some(numbers) = parsed.filter(|numbers| numbers.len() == self.dimensions) else {
+        // Counted first, because a number takes four times the memory of its shortest text.
+        let has_length = text.iter().filter(|byte| **byte == b',').count() + 1 == self.dimensions;
+        let parsed = has_length.then(|| serde_json::from_slice::<Vec<f64>>(text).ok()).flatten();
+        let Some(numbers) = parsed.filter(|numbers| !numbers.is_empty()) else {
             return invalid(format!("the vector is no array of {} numbers", self.dimensions));
         };
         let integer = |number: f64, low: f64| match (low..low + 256.0).contains(&number) {

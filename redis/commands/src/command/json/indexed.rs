@@ -12,8 +12,9 @@ pub fn check_path(path: &str) -> Result<(), CommandError> {
     Path::parse(path.as_bytes()).map(drop)
 }
 
-/// Visits each match of these paths in a key's document, with the text of its path.
-pub(crate) fn each_match(
+/// Visits each of these paths that matches in a key's document, with its matches, one on each line.
+/// An allocation for each match would take a hundred times the memory of a short one.
+pub(crate) fn each_path(
     view: &View<'_>,
     key: &Bytes,
     paths: &[&str],
@@ -25,10 +26,18 @@ pub(crate) fn each_match(
     for word in paths {
         let path = Path::parse(word.as_bytes())?;
         query.work.is_linear.set(path.is_static());
-        for node in query.select(&text, &path.segments)? {
-            limit.add(node.text.len())?;
-            // A copy, so that a short value does not keep the whole document in memory.
-            visit(word, Bytes::copy_from_slice(node.text));
+        // A copy, so that a short value does not keep the whole document in memory.
+        let mut lines = Vec::new();
+        query.each_selected(&text, &path.segments, &mut |node| {
+            if !lines.is_empty() {
+                lines.push(b'\n');
+            }
+            limit.add_bytes(node.text.len() as u64 + 1)?;
+            lines.extend_from_slice(node.text);
+            Ok(())
+        })?;
+        if !lines.is_empty() {
+            visit(word, lines.into_boxed_slice().into());
         }
     }
     Ok(())

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::compare::{self, Value};
+use super::input::MAX_DEPTH;
 use super::path::{Filter, Operand, Segment, Selector};
 use super::query::{Query, STEP, clamp, position};
 use super::text::{Kind, Node};
@@ -13,6 +14,9 @@ use crate::error::CommandError;
 type Result<T> = std::result::Result<T, CommandError>;
 
 type Values<'a> = Rc<[Value<'a>]>;
+
+/// Receives each match.
+type Found<'f, 'd> = &'f mut dyn FnMut(Node<'d>) -> Result<()>;
 
 impl Query<'_> {
     /// The matches of a path in a document. One value may match several times.
@@ -25,8 +29,21 @@ impl Query<'_> {
             }
         }
         let root = Node::root(text);
-        let (held, cached, nesting, constants) = Default::default();
-        Search { query: self, root, held, cached, nesting, constants }.follow(root, path)
+        Search::new(self, root).follow(root, path)
+    }
+
+    /// Visits the matches of [`Query::select`] in the same order, without holding them.
+    pub(super) fn each_selected<'d>(
+        &self,
+        text: &'d [u8],
+        path: &[Segment],
+        found: Found<'_, 'd>,
+    ) -> Result<()> {
+        if path.iter().all(|segment| segment.single().is_some()) {
+            return self.select(text, path)?.into_iter().try_for_each(found);
+        }
+        let root = Node::root(text);
+        Search::new(self, root).follow_depth_first(root, path, found)
     }
 }
 
@@ -44,6 +61,11 @@ struct Search<'s, 'd> {
 }
 
 impl<'s, 'd: 's> Search<'s, 'd> {
+    fn new(query: &'s Query<'s>, root: Node<'d>) -> Search<'s, 'd> {
+        let (held, cached, nesting, constants) = Default::default();
+        Search { query, root, held, cached, nesting, constants }
+    }
+
     fn follow(&self, start: Node<'d>, path: &'s [Segment]) -> Result<Vec<Node<'d>>> {
         let held = self.held.get();
         let mut found = vec![start];
@@ -51,19 +73,34 @@ impl<'s, 'd: 's> Search<'s, 'd> {
             self.query.charge(STEP)?;
             self.held.set(held + found.len());
             for node in std::mem::take(&mut found) {
-                self.segment(node, segment, &mut found)?;
+                self.segment(node, segment, &mut |child| {
+                    found.push(child);
+                    self.held.update(|count| count + 1);
+                    self.query.check_matches(self.held.get() + self.cached.get())
+                })?;
             }
         }
         self.held.set(held);
         Ok(found)
     }
 
-    fn segment(
+    /// Each segment goes at least one level down, so the document's depth bounds the recursion.
+    fn follow_depth_first(
         &self,
         node: Node<'d>,
-        segment: &'s Segment,
-        found: &mut Vec<Node<'d>>,
+        path: &'s [Segment],
+        found: Found<'_, 'd>,
     ) -> Result<()> {
+        match path.split_first() {
+            None => found(node),
+            // Only corrupt text nests this deep.
+            Some(_) if node.depth > MAX_DEPTH => Ok(()),
+            Some((segment, rest)) => self
+                .segment(node, segment, &mut |child| self.follow_depth_first(child, rest, found)),
+        }
+    }
+
+    fn segment(&self, node: Node<'d>, segment: &'s Segment, found: Found<'_, 'd>) -> Result<()> {
         let mut select =
             |node| segment.selectors.iter().try_for_each(|it| self.selector(node, it, found));
         select(node)?;
@@ -83,21 +120,11 @@ impl<'s, 'd: 's> Search<'s, 'd> {
         Ok(())
     }
 
-    fn selector(
-        &self,
-        node: Node<'d>,
-        which: &'s Selector,
-        found: &mut Vec<Node<'d>>,
-    ) -> Result<()> {
+    fn selector(&self, node: Node<'d>, which: &'s Selector, add: Found<'_, 'd>) -> Result<()> {
         let Search { query, .. } = self;
         query.charge(STEP)?;
         let mut children = query.children(node);
         let length = || query.children(node).count();
-        let mut add = |child| {
-            found.push(child);
-            self.held.update(|count| count + 1);
-            query.check_matches(self.held.get() + self.cached.get())
-        };
         match (which, node.kind()) {
             (Selector::Name(name), Kind::Object) => {
                 children.find(|it| it.name == name).map_or(Ok(()), add)
