@@ -24,9 +24,6 @@ const MAX_DOCUMENT_BYTES: usize = 16 << 20;
 /// The limit on its different words, stems, tags and numbers.
 const MAX_ENTRIES: usize = 500_000;
 
-/// The limit on one word or tag. It bounds the time that a pattern takes for one term.
-const MAX_TERM_BYTES: usize = 64 << 10;
-
 /// Longer values are kept for sorting only if their field is SORTABLE.
 const MAX_SORT_BYTES: usize = 256;
 
@@ -247,9 +244,7 @@ impl Extracted {
 
     /// Returns how often the document has the entry now.
     fn add(&mut self, entry: Vec<u8>) -> Result<u8> {
-        if entry.len() > MAX_TERM_BYTES {
-            return invalid("a word or a tag is longer than 64 KiB");
-        } else if self.entries.len() >= MAX_ENTRIES {
+        if self.entries.len() >= MAX_ENTRIES {
             return invalid(format!("the document has more than {MAX_ENTRIES} different terms"));
         }
         let frequency = self.entries.entry(entry).or_default();

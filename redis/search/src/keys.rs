@@ -4,12 +4,16 @@ use std::sync::Arc;
 
 use neokv_encoding::search::{IndexId, Kind};
 use roaring::RoaringBitmap;
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::error::{Result, corrupt};
 use crate::source::Rows;
 
 /// A scan passes this many rows in the time of one lookup.
 const ROWS_PER_LOOKUP: u64 = 8;
+
+/// A pattern sees only this much of a word or a tag, which bounds the time that it takes for one.
+const MAX_TERM_BYTES: usize = 64 << 10;
 
 /// What all rows of an index start with.
 #[derive(Clone, Debug)]
@@ -47,9 +51,17 @@ pub(crate) fn entry(kind: Kind, field: u16, body: &[u8]) -> Vec<u8> {
     [&[kind as u8][..], &field.to_be_bytes(), body].concat()
 }
 
-/// The entry of a term's postings.
+/// The entry of a term's postings. A long term is cut, and a hash stands for its rest.
 pub(crate) fn term_entry(kind: Kind, field: u16, term: &[u8]) -> Vec<u8> {
-    [&[kind as u8][..], &field.to_be_bytes(), term, &[0]].concat()
+    let (start, rest) = term.split_at(term.len().min(MAX_TERM_BYTES));
+    let digest = if rest.is_empty() { Vec::new() } else { digest(rest) };
+    [&[kind as u8][..], &field.to_be_bytes(), start, &digest, &[0]].concat()
+}
+
+/// A hash in bytes that UTF-8 never has, so that no pattern takes it for letters.
+fn digest(bytes: &[u8]) -> Vec<u8> {
+    let hash = xxh3_128(bytes);
+    (0..u128::BITS).step_by(3).map(|shift| 0xf8 | ((hash >> shift) & 0b111) as u8).collect()
 }
 
 /// The kind, field and body of an entry.
