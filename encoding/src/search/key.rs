@@ -1,5 +1,6 @@
 //! The keys of index rows.
 
+use super::vector::VectorId;
 use crate::double;
 use crate::error::DecodeError;
 use crate::layout::{self, Field, Reader, Result, Trace, evidence, show};
@@ -38,6 +39,7 @@ const USER_KEY: &Field = &Field::new("key", "the key of the document");
 const TERM: &Field = &Field::new("term", "a tag, a word or the stem of a word");
 const END: &Field = &Field::new("end", "zero, so that a term sorts before its extensions");
 const BLOCK: &Field = &Field::new("block", "which run of document IDs the row covers");
+const RUN: &Field = &Field::new("block", "which run of the document's vectors the row covers");
 const NUMBER: &Field = &Field::new("number", "encoded so that rows sort by it").show(double::show);
 const LATITUDE: &Field =
     &Field::new("latitude", "a radius is searched as a band of latitudes").show(double::show);
@@ -75,13 +77,15 @@ pub enum Kind {
     Stem = b's',
     /// The documents that have a tag or a word.
     Term = b't',
-    /// Quantised vectors.
+    /// Quantised vectors: the first of each document.
     Codes = b'v',
+    /// The others of one document.
+    FurtherCodes = b'w',
     /// When a document or one of its fields expires.
     Deadline = b'x',
 }
 
-const KINDS: [(Kind, &str); 14] = [
+const KINDS: [(Kind, &str); 15] = [
     (Kind::Sizes, "sizes"),
     (Kind::Definition, "definition"),
     (Kind::Summary, "summary"),
@@ -95,6 +99,7 @@ const KINDS: [(Kind, &str); 14] = [
     (Kind::Stem, "stem"),
     (Kind::Term, "term"),
     (Kind::Codes, "codes"),
+    (Kind::FurtherCodes, "further codes"),
     (Kind::Deadline, "deadline"),
 ];
 
@@ -173,7 +178,10 @@ pub(crate) fn read_key<T: Trace>(r: &mut Reader<'_, T>) -> Result<()> {
         Kind::Sizes => r.u32(BLOCK).map(drop),
         Kind::Start => r.u16(FIELD).map(drop),
         Kind::Codes => r.u16(FIELD).and_then(|_| r.u32(BLOCK)).map(drop),
-        Kind::Links => r.u16(FIELD).and_then(|_| r.u32(ID)).map(drop),
+        Kind::FurtherCodes => {
+            r.u16(FIELD).and_then(|_| r.u32(RUN)).and_then(|_| r.u32(ID)).map(drop)
+        }
+        Kind::Links => r.u16(FIELD).and_then(|_| VectorId::read(r)).map(drop),
         Kind::Term | Kind::Stem | Kind::Missing => read_term(r),
         Kind::Number | Kind::Place | Kind::Deadline => read_point(r, kind),
     }

@@ -17,14 +17,16 @@
 //! | number | field · number · ID | empty |
 //! | place | field · latitude · longitude · ID | empty |
 //! | deadline | time · field · slot · ID | empty |
-//! | codes | field · block | vectors in one byte per dimension |
-//! | links | field · ID | the neighbours in each layer of the graph |
-//! | start | field | the ID at which a search enters the graph |
+//! | codes | field · block | the first vector of each document, in one byte per dimension |
+//! | further codes | field · block · ID | the other vectors of one document |
+//! | links | field · [`VectorId`] | the neighbours in each layer of the graph |
+//! | start | field | the [`VectorId`] at which a search enters the graph |
 //!
 //! Further rows belong to the store: [`PREFIXES`], [`QUEUE`] and the [`BACKLOG`].
 
 mod key;
 mod value;
+mod vector;
 
 pub(crate) use self::key::read_key;
 pub use self::key::{
@@ -34,5 +36,6 @@ pub use self::key::{
 pub(crate) use self::value::read_value;
 pub use self::value::{
     Entries, Header, POSTINGS_PER_BLOCK, Posting, Queue, SIZES_PER_BLOCK, Size, SortValue, Summary,
-    decode_id, decode_links, decode_strings, encode_links, encode_strings,
+    decode_id, decode_strings, encode_strings,
 };
+pub use self::vector::{VectorId, decode_links, encode_links};

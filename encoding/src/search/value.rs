@@ -1,6 +1,9 @@
 //! The values of index rows.
 
+use std::collections::BTreeMap;
+
 use super::key::{BACKLOG, ID, IndexId, Kind, QUEUE, SLOT};
+use super::vector::{VectorId, read_links};
 use crate::double;
 use crate::error::DecodeError;
 use crate::layout::{self, Field, Reader, Result, Trace};
@@ -13,7 +16,7 @@ pub const POSTINGS_PER_BLOCK: u32 = 1024;
 pub const SIZES_PER_BLOCK: u32 = 256;
 
 const LENGTH: &Field = &Field::new("length", "of the bytes that follow");
-const COUNT: &Field = &Field::new("count", "of the items that follow");
+pub(super) const COUNT: &Field = &Field::new("count", "of the items that follow");
 const STRING: &Field = &Field::new("string", "a word of the definition, or a namespace and prefix");
 const QUEUED: &Field = &Field::new("queued key", "slot, namespace and name of a changed key");
 const NAMESPACE: &Field = &Field::new("namespace", "whose slots were replaced or deleted");
@@ -31,6 +34,7 @@ const OFFSET: &Field = &Field::new("offset", "the document's ID, counted from it
 const FIELD: &Field = &Field::new("field", "its position in the schema");
 const FORM: &Field = &Field::new("form", "0 number, 1 text, 2 too long to be kept here");
 const TEXT: &Field = &Field::new("text", "what SORTBY compares");
+const FURTHER: &Field = &Field::new("further vectors", "those after the first of each document");
 const CODES: &Field = &Field::new(
     "codes",
     "for each vector: scale, norm and rounding error as doubles, and a byte per dimension",
@@ -53,6 +57,8 @@ pub struct Header {
     pub last_error: Vec<u8>,
     /// That document's key.
     pub last_error_key: Vec<u8>,
+    /// By field: how many vectors the documents have besides their first.
+    pub further_vectors: BTreeMap<u16, u64>,
 }
 
 impl Header {
@@ -64,6 +70,10 @@ impl Header {
         out.extend(self.checked.to_be_bytes());
         for string in [&self.resume, &self.last_error, &self.last_error_key] {
             put_string(&mut out, string);
+        }
+        for (field, count) in &self.further_vectors {
+            out.extend(field.to_be_bytes());
+            out.extend(count.to_be_bytes());
         }
         out
     }
@@ -82,6 +92,9 @@ impl Header {
             resume: string(r, RESUME)?.to_vec(),
             last_error: string(r, ERROR)?.to_vec(),
             last_error_key: string(r, KEY)?.to_vec(),
+            further_vectors: BTreeMap::from_iter(to_end(r, |r| {
+                Ok((r.u16(FIELD)?, r.u64(FURTHER)?))
+            })?),
         })
     }
 }
@@ -125,7 +138,7 @@ pub struct Entries<'a> {
     /// The document's ID.
     pub id: u32,
     /// In order: each row's key from its kind on, without the block or ID, and a frequency. The
-    /// entry of a vector ends with a hash of it.
+    /// entry of a vector ends with its position and a hash of it.
     pub entries: Vec<(&'a [u8], u8)>,
 }
 
@@ -280,28 +293,9 @@ pub fn decode_strings(bytes: &[u8]) -> Result<Vec<&[u8]>> {
     layout::decode(bytes, "strings", |r| to_end(r, |r| string(r, STRING)))
 }
 
-/// Encodes the neighbours of a vector in each layer, from the lowest.
-pub fn encode_links(layers: &[Vec<u32>]) -> Vec<u8> {
-    let mut out = Vec::new();
-    for layer in layers {
-        put_count(&mut out, layer.len());
-        out.extend(layer.iter().flat_map(|id| id.to_be_bytes()));
-    }
-    out
-}
-
-/// Decodes what [`encode_links`] has written.
-pub fn decode_links(bytes: &[u8]) -> Result<Vec<Vec<u32>>> {
-    layout::decode(bytes, "links", read_links)
-}
-
-/// Decodes the ID with which the value of a start or a key begins.
+/// Decodes the ID with which the value of a key begins.
 pub fn decode_id(bytes: &[u8]) -> Result<u32> {
     Reader::new(bytes, layout::Off).u32(ID)
-}
-
-fn read_links<T: Trace>(r: &mut Reader<'_, T>) -> Result<Vec<Vec<u32>>> {
-    to_end(r, |r| counted(r, |r| r.u32(ID)))
 }
 
 /// Reads the value of the row with this key.
@@ -324,9 +318,9 @@ pub(crate) fn read_value<T: Trace>(r: &mut Reader<'_, T>, key: &[u8]) -> Result<
             to_end(r, |r| Ok((r.u16(OFFSET)?, r.u8(FREQUENCY)?))).map(drop)
         }
         Kind::Number | Kind::Place | Kind::Deadline => Ok(()),
-        Kind::Codes => r.bytes(CODES, r.left()).map(drop),
+        Kind::Codes | Kind::FurtherCodes => r.bytes(CODES, r.left()).map(drop),
         Kind::Links => read_links(r).map(drop),
-        Kind::Start => r.u32(ID).map(drop),
+        Kind::Start => VectorId::read(r).map(drop),
     }
 }
 
@@ -361,7 +355,7 @@ fn counted<'a, T: Trace, X>(
     (0..r.u32(COUNT)?).map(|_| item(r)).collect()
 }
 
-fn to_end<'a, T: Trace, X>(
+pub(super) fn to_end<'a, T: Trace, X>(
     r: &mut Reader<'a, T>,
     item: impl Fn(&mut Reader<'a, T>) -> Result<X>,
 ) -> Result<Vec<X>> {
@@ -371,6 +365,7 @@ fn to_end<'a, T: Trace, X>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::search::{decode_links, encode_links};
 
     fn hex(bytes: &[u8]) -> String {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -384,6 +379,9 @@ mod tests {
         let expected = "0000000000000007 0000000000000000 00000001 00010003 00000000 000000016b \
             00000000 00000000";
         assert_eq!(hex(&header.encode()), expected.replace(' ', ""));
+        assert_eq!(Header::decode(&header.encode()), Ok(header.clone()));
+        let header = Header { further_vectors: [(2, 9)].into(), ..header };
+        assert_eq!(hex(&header.encode()), expected.replace(' ', "") + "00020000000000000009");
         assert_eq!(Header::decode(&header.encode()), Ok(header));
 
         let queue = Queue { stale: vec![(9, slots)], keys: vec!["k".into()] };
@@ -402,8 +400,15 @@ mod tests {
 
         assert_eq!(hex(&Posting { offset: 258, frequency: 3 }.encode()), "010203");
         assert_eq!(hex(&Size { slot: 1, words: 2, top_frequency: 3 }.encode()), "00010000000203");
-        let links = [vec![4], vec![]];
-        assert_eq!(hex(&encode_links(&links)), "000000010000000400000000");
+        let first = VectorId { document: 4, position: 0 };
+        let further = VectorId { document: 5, position: 6 };
+        for (id, expected) in [(first, "00000004"), (further, "000000050006")] {
+            assert_eq!(hex(&id.encode()), expected);
+            assert_eq!(VectorId::decode(&id.encode()), Ok(id));
+        }
+        let links = [vec![first, further], vec![first], vec![]];
+        let expected = "80000002 000000040000 000000050006 00000001 00000004 00000000";
+        assert_eq!(hex(&encode_links(&links)), expected.replace(' ', ""));
         assert_eq!(decode_links(&encode_links(&links)), Ok(links.into()));
     }
 

@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 use neokv_encoding::double::encode_key;
 use neokv_encoding::search::{HIDDEN, Kind, Size, SortValue, Summary, WHOLE_KEY};
 use neokv_encoding::slot::slot_of;
-use xxhash_rust::xxh3::xxh3_128;
 
 use crate::definition::{Definition, Field, Flag, Type};
 use crate::error::{Error, Result, invalid, shown};
 use crate::geo::Place;
 use crate::json;
-use crate::keys::{entry, term_entry};
+use crate::keys::{entry, term_entry, vector_entry};
 use crate::source::{Document, KeyType};
 use crate::text;
 use crate::vector::Space;
@@ -24,6 +23,9 @@ const MAX_DOCUMENT_BYTES: usize = 16 << 20;
 /// The limit on its different words, stems, tags and numbers.
 const MAX_ENTRIES: usize = 500_000;
 
+/// The limit on its vectors. The indexer links all of them in one step.
+const MAX_VECTORS: usize = 4096;
+
 /// Longer values are kept for sorting only if their field is SORTABLE.
 const MAX_SORT_BYTES: usize = 256;
 
@@ -31,8 +33,8 @@ const MAX_SORT_BYTES: usize = 256;
 pub(crate) struct Extracted {
     /// With their frequencies.
     pub(crate) entries: BTreeMap<Vec<u8>, u8>,
-    /// By field.
-    pub(crate) vectors: BTreeMap<u16, Vec<f64>>,
+    /// The codes of its vectors, by field and position.
+    pub(crate) codes: BTreeMap<(u16, u16), Vec<u8>>,
     pub(crate) size: Size,
     /// Encoded.
     pub(crate) summary: Vec<u8>,
@@ -72,8 +74,8 @@ impl Definition {
             return invalid(format!("the indexed values exceed {MAX_DOCUMENT_BYTES} bytes"));
         }
         let size = Size { slot: slot_of(key), words: 0, top_frequency: 0 };
-        let (entries, vectors, summary) = Default::default();
-        let mut found = Extracted { entries, vectors, size, summary, failure: None };
+        let (entries, codes, summary) = Default::default();
+        let mut found = Extracted { entries, codes, size, summary, failure: None };
         found.add_deadline(document.expire_ms, WHOLE_KEY)?;
         let mut sorted_by = Vec::new();
         for field in &self.fields {
@@ -110,22 +112,22 @@ impl Definition {
         Box::new(items.filter(|item| *item != b"null").map(|item| json_text(field, item)))
     }
 
-    /// The vector of a field, if the document has one.
-    pub(crate) fn vector(
+    /// The vectors of a field. In JSON, each match is null, a vector, or an array of those.
+    pub(crate) fn vectors<'d>(
         &self,
-        (field, space): (&Field, &Space),
-        document: &Document,
-    ) -> Result<Option<Vec<f64>>> {
-        let mut values: Box<dyn Iterator<Item = &[u8]>> = match self.on {
-            KeyType::Hash => Box::new(document.at(&field.path).map(|value| &value.bytes[..])),
-            KeyType::Json => Box::new(document.matches(&field.path)),
-        };
-        match (values.next(), values.next(), self.on) {
-            (None, ..) | (Some(b"null"), None, KeyType::Json) => Ok(None),
-            (Some(text), None, KeyType::Json) => space.decode_json(text).map(Some),
-            (Some(blob), None, KeyType::Hash) => space.decode(blob).map(Some),
-            (Some(_), Some(_), _) => invalid("several vectors in one field are not supported"),
+        field: &'d Field,
+        space: &'d Space,
+        document: &'d Document,
+    ) -> Box<dyn Iterator<Item = Result<Vec<f64>>> + 'd> {
+        if self.on == KeyType::Hash {
+            return Box::new(document.at(&field.path).map(|value| space.decode(&value.bytes)));
         }
+        let texts = document.matches(&field.path).flat_map(|found| {
+            let is_list = found.starts_with(b"[[") || found.starts_with(b"[null");
+            let listed = is_list.then(|| json::flatten(found)).into_iter().flatten();
+            listed.chain((!is_list).then_some(found))
+        });
+        Box::new(texts.filter(|text| *text != b"null").map(|text| space.decode_json(text)))
     }
 
     /// The words of a text that are indexed.
@@ -169,10 +171,8 @@ impl Extracted {
             None => {}
         }
         if let Type::Vector(space) = &field.kind {
-            if let Some(vector) = definition.vector((field, space), document)? {
-                let bytes = Vec::from_iter(vector.iter().flat_map(|it| it.to_be_bytes()));
-                self.add(entry(Kind::Codes, field.number, &xxh3_128(&bytes).to_be_bytes()))?;
-                self.vectors.insert(field.number, vector);
+            for (position, vector) in (0..).zip(definition.vectors(field, space, document)) {
+                self.add_vector(field, position, space.encode(&vector?))?;
             }
             return Ok(None);
         }
@@ -227,6 +227,15 @@ impl Extracted {
                 self.add_term(Kind::Stem, field, &stem)?;
             }
         }
+        Ok(())
+    }
+
+    fn add_vector(&mut self, field: &Field, position: u16, code: Vec<u8>) -> Result<()> {
+        if self.codes.len() == MAX_VECTORS {
+            return invalid(format!("the document has more than {MAX_VECTORS} vectors"));
+        }
+        self.add(vector_entry(field.number, position, &code))?;
+        self.codes.insert((field.number, position), code);
         Ok(())
     }
 

@@ -64,6 +64,18 @@ fn digest(bytes: &[u8]) -> Vec<u8> {
     (0..u128::BITS).step_by(3).map(|shift| 0xf8 | ((hash >> shift) & 0b111) as u8).collect()
 }
 
+/// The entry of a vector. It changes with the vector's code.
+pub(crate) fn vector_entry(field: u16, position: u16, code: &[u8]) -> Vec<u8> {
+    let body = [&position.to_be_bytes()[..], &xxh3_128(code).to_be_bytes()].concat();
+    entry(Kind::Codes, field, &body)
+}
+
+/// The position in the body of a vector's entry.
+pub(crate) fn vector_position(body: &[u8]) -> Result<u16> {
+    let position = body.first_chunk().ok_or(corrupt("a vector has no position"))?;
+    Ok(u16::from_be_bytes(*position))
+}
+
 /// The kind, field and body of an entry.
 pub(crate) fn parts(entry: &[u8]) -> Result<(Kind, u16, &[u8])> {
     match entry {

@@ -13,15 +13,17 @@ use std::sync::Arc;
 use neokv_encoding::key::prefix_end;
 use neokv_encoding::search::{
     Entries, Header, IndexId, Kind, POSTINGS_PER_BLOCK, Posting, ROWS, SIZES_PER_BLOCK, Size,
+    VectorId,
 };
 use roaring::RoaringBitmap;
 
 use crate::definition::{Definition, Field, Type};
 use crate::error::{Error, Result, corrupt, invalid};
 use crate::extract::Extracted;
-use crate::keys::{Keys, deadline, offset, parts};
+use crate::keys::{Keys, deadline, offset, parts, vector_position};
 use crate::source::{Batch, Documents, Rows};
 use crate::vector::Space;
+use crate::vector::code::Code;
 use crate::vector::nodes::{Cache, CacheHandle, Nodes};
 
 /// The most bytes of a key that are kept with its error.
@@ -189,7 +191,7 @@ impl Index {
             (None, None) => return Ok(()),
         };
         let old_entries = BTreeMap::from_iter(old.iter().flat_map(|it| it.entries.iter().copied()));
-        // Removals come first: the old and the new vector of a field share their place.
+        // Removals come first: the old and the new vector at a position share their place.
         for entry in old_entries.keys() {
             if new.is_none_or(|new| !new.entries.contains_key(*entry)) {
                 self.set_entry(id, entry, None, batch)?;
@@ -235,9 +237,11 @@ impl Index {
                 let key = self.keys.of_entry(entry, &(id / POSTINGS_PER_BLOCK).to_be_bytes());
                 batch.edit(key, |block| set_posting(block, id, new.map(|it| it.1)))
             }
-            (Kind::Codes, field, _) => {
-                let vector = new.and_then(|(new, _)| new.vectors.get(&field));
-                self.set_vector(id, field, vector, batch)
+            (Kind::Codes, field, body) => {
+                let position = vector_position(body)?;
+                let code = new.and_then(|(new, _)| new.codes.get(&(field, position)));
+                let id = VectorId { document: id, position };
+                self.set_vector(id, field, code.map(Vec::as_slice), batch)
             }
             (kind, ..) => {
                 if kind == Kind::Deadline {
@@ -251,22 +255,32 @@ impl Index {
 
     fn set_vector(
         &mut self,
-        id: u32,
+        id: VectorId,
         field: u16,
-        vector: Option<&Vec<f64>>,
+        code: Option<&[u8]>,
         batch: &Batch<'_>,
     ) -> Result<()> {
         self.cache.advance();
+        if id.position > 0 {
+            let count = self.header.further_vectors.entry(field).or_default();
+            *count = count.saturating_add_signed(if code.is_some() { 1 } else { -1 });
+            self.save_header(batch);
+        }
         let Type::Vector(space) = &self.definition.numbered(field)?.kind else {
             return Err(corrupt("a vector is in another type of field"));
         };
         let nodes = self.nodes(field, space, batch);
-        nodes.set_code(id, vector.map(|vector| space.encode(vector)).as_deref())?;
-        match vector {
+        nodes.set_code(id, code)?;
+        match code.and_then(Code::decode) {
             _ if !space.has_graph => Ok(()),
-            Some(vector) => nodes.insert(id, &space.probe(vector)),
+            Some(code) => nodes.insert(id, &code.to_probe(space.metric)),
             None => nodes.remove(id),
         }
+    }
+
+    /// How many vectors the documents have in a field besides their first.
+    pub(crate) fn further_vectors(&self, field: u16) -> u64 {
+        self.header.further_vectors.get(&field).copied().unwrap_or(0)
     }
 
     pub(crate) fn nodes<'a>(

@@ -1,15 +1,16 @@
 //! Checking an index against its documents.
 
-use neokv_encoding::search::{Entries, Kind, SIZES_PER_BLOCK, Size};
+use neokv_encoding::search::{Entries, Kind, SIZES_PER_BLOCK, Size, VectorId};
 use neokv_encoding::slot::slot_of;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Index, postings, sizes};
 use crate::definition::Type;
-use crate::error::{Error, Result, shown};
+use crate::error::{Error, Result, corrupt, shown};
 use crate::extract::Extracted;
-use crate::keys::{entry, parts};
+use crate::keys::{entry, parts, vector_position};
 use crate::source::{Batch, Documents, Rows};
+use crate::vector::Space;
 use crate::vector::code::Code;
 
 /// Sums hashes of documents under entries, in any order.
@@ -20,6 +21,10 @@ impl Tally {
     fn add(&mut self, entry: &[u8], id: u32, frequency: u8) {
         let seed = u64::from(id) << 8 | u64::from(frequency);
         self.0 = self.0.wrapping_add(xxh3_64_with_seed(entry, seed));
+    }
+
+    fn add_vector(&mut self, field: u16, position: u16, id: u32) {
+        self.add(&entry(Kind::Codes, field, &position.to_be_bytes()), id, 0);
     }
 }
 
@@ -42,7 +47,9 @@ impl Index {
                     (Kind::Term | Kind::Stem | Kind::Missing, ..) => {
                         expected.add(entry, stored.id, *frequency)
                     }
-                    (Kind::Codes, field, _) => expected.add(&field.to_be_bytes(), stored.id, 0),
+                    (Kind::Codes, field, body) => {
+                        expected.add_vector(field, vector_position(body)?, stored.id)
+                    }
                     _ => expected.add(entry, stored.id, 0),
                 }
             }
@@ -52,7 +59,7 @@ impl Index {
             }
             Ok(true)
         })?;
-        if self.tally(rows)? != expected {
+        if self.tally(rows, report)? != expected {
             report("its postings do not agree with the entries of its documents".into());
         }
         let mut check = |key: &[u8]| {
@@ -92,10 +99,10 @@ impl Index {
         let (Some(found), id, batch) = (found, stored.id, Batch::new(rows)) else {
             return Ok(false);
         };
-        for (field, vector) in &found.vectors {
-            if let Type::Vector(space) = &self.definition.numbered(*field)?.kind
-                && self.nodes(*field, space, &batch).code(id)?.as_deref()
-                    != Some(&space.encode(vector))
+        for (&(field, position), code) in &found.codes {
+            let vector = VectorId { document: id, position };
+            if let Type::Vector(space) = &self.definition.numbered(field)?.kind
+                && self.nodes(field, space, &batch).code(vector)?.as_deref() != Some(code)
             {
                 return Ok(false);
             }
@@ -110,7 +117,7 @@ impl Index {
     }
 
     /// Sums what the rows that searches read say about all documents.
-    fn tally(&self, rows: &dyn Rows) -> Result<Tally> {
+    fn tally(&self, rows: &dyn Rows, report: &mut dyn FnMut(String)) -> Result<Tally> {
         let mut tally = Tally::default();
         self.ids.live.iter().for_each(|id| tally.add(&[], id, 0));
         for kind in
@@ -132,11 +139,41 @@ impl Index {
                 let ids = self.keys.split(key)?.1.saturating_mul(space.codes_per_block())..u32::MAX;
                 let codes = ids.zip(block.chunks(space.code_bytes()));
                 for (id, _) in codes.filter(|(_, code)| Code::decode(code).is_some()) {
-                    tally.add(&field.number.to_be_bytes(), id, 0);
+                    tally.add_vector(field.number, 0, id);
                 }
                 Ok(true)
             })?;
+            let further = self.tally_further(field.number, &space, rows, &mut tally)?;
+            if further != self.further_vectors(field.number) {
+                report(format!("its count of the vectors of {} is wrong", shown(&field.name)));
+            }
         }
         Ok(tally)
+    }
+
+    /// Adds the vectors of a field that are not the first of their documents, and counts them.
+    fn tally_further(
+        &self,
+        field: u16,
+        space: &Space,
+        rows: &dyn Rows,
+        tally: &mut Tally,
+    ) -> Result<u64> {
+        let prefix = self.keys.of_entry(&entry(Kind::FurtherCodes, field, &[]), &[]);
+        let mut count = 0;
+        rows.scan_prefix(&prefix, &mut |key, block| {
+            let (entry, id) = self.keys.split(key)?;
+            let number = parts(entry)?.2.try_into().map(u32::from_be_bytes);
+            let number = number.map_err(|_| corrupt("a block has no number"))?;
+            let first = u64::from(number) * u64::from(space.codes_per_block()) + 1;
+            let codes = (first..).zip(block.chunks(space.code_bytes()));
+            for (position, _) in codes.filter(|(_, code)| Code::decode(code).is_some()) {
+                let position = position.try_into().map_err(|_| corrupt("a block is unknown"))?;
+                tally.add_vector(field, position, id);
+                count += 1;
+            }
+            Ok(true)
+        })?;
+        Ok(count)
     }
 }

@@ -214,7 +214,7 @@ impl<'a> Run<'a> {
             failures: header.failures,
             last_error: header.last_error.clone(),
             last_error_key: header.last_error_key.clone(),
-            uses_graph: self.universe.len() > vectors::MAX_ALWAYS_SCANNED,
+            uses_graph: self.has_many_vectors(),
             ..Part::default()
         }
     }

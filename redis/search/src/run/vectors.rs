@@ -2,6 +2,8 @@
 //!
 //! A scan of the codes, or the graph, yields candidates with bounds on their distances. Original
 //! vectors are read in the order of the lower bounds, until no candidate can be nearer.
+//!
+//! The distance of a document with several vectors is that of its nearest.
 
 use bytes::Bytes;
 use neokv_encoding::search::Kind;
@@ -15,11 +17,11 @@ use crate::part::Hit;
 use crate::query::{Nearest, Target};
 use crate::source::{Batch, Document};
 use crate::vector::Space;
-use crate::vector::code::{Bounds, Code};
-use crate::vector::graph::Goal;
+use crate::vector::code::{Bounds, Code, Probe};
+use crate::vector::graph::{Goal, Near};
 
-/// Up to this many documents are scanned, and so found exactly, even if there is a graph.
-pub(super) const MAX_ALWAYS_SCANNED: u64 = 4096;
+/// Up to this many vectors are scanned, and so found exactly, even if there is a graph.
+const MAX_ALWAYS_SCANNED: u64 = 4096;
 
 /// The least number of vectors that a search of the graph keeps. With 10, which clients send as
 /// their default, recall would be poor.
@@ -52,12 +54,29 @@ impl Run<'_> {
         Ok(hits)
     }
 
+    /// Whether a search without a filter would use a graph.
+    pub(super) fn has_many_vectors(&self) -> bool {
+        let further = self.index.header.further_vectors.values().copied().max().unwrap_or(0);
+        self.share_of(further, &self.universe) > MAX_ALWAYS_SCANNED
+    }
+
+    /// About how many vectors these documents have, if all have this many besides their first.
+    fn share_of(&self, further: u64, ids: &RoaringBitmap) -> u64 {
+        ids.len().saturating_add(further.saturating_mul(ids.len()) / self.index.documents().max(1))
+    }
+
     /// Candidates from the graph. None if a scan is cheaper, or the filter leads the search astray.
     fn by_graph(&self, nearest: &Nearest, ids: &RoaringBitmap) -> Result<Vec<(u32, Bounds)>> {
         let (field, space) = self.vector_field(&nearest.target)?;
+        let further = self.index.further_vectors(field.number);
+        let kept = self.share_of(further, ids);
+        let all = self.share_of(further, &self.index.ids.live);
+        // A document's vectors are often near each other, and may all come before the next one's.
+        // The search has room for those of twice as many documents as it must find.
+        let room = further.saturating_mul(2 * nearest.count as u64) / self.index.documents().max(1);
         let width = nearest.width.unwrap_or(space.ef_runtime).max(nearest.count).max(MIN_WIDTH);
-        // A filter that keeps one in n documents makes the search visit n times as many.
-        let (kept, all) = (ids.len(), self.index.documents());
+        let width = width.saturating_add(usize::try_from(room).unwrap_or(usize::MAX));
+        // A filter that keeps one in n vectors makes the search visit n times as many.
         let cost =
             (width as u64).saturating_mul(SCANNED_PER_KEPT).saturating_mul(all) / kept.max(1);
         if !space.has_graph || nearest.is_exact || kept <= MAX_ALWAYS_SCANNED.max(cost) {
@@ -66,16 +85,16 @@ impl Run<'_> {
         let max_visits = usize::try_from(kept.min(cost.saturating_mul(8))).unwrap_or(usize::MAX);
         let goal = Goal {
             width,
-            is_allowed: &|id| ids.contains(id),
+            is_allowed: &|id| ids.contains(id.document),
             max_visits,
             check: &|| self.spend(8),
         };
         let (batch, probe) = (Batch::new(self.rows), space.probe(&nearest.target.vector));
         let found = self.index.nodes(field.number, space, &batch).search(&probe, &goal)?;
-        Ok(found
-            .iter()
-            .filter_map(|it| Some((it.id, probe.bounds(Code::decode(&it.code)?))))
-            .collect())
+        let candidate = |it: &Near| Some((it.id.document, probe.bounds(Code::decode(&it.code)?)));
+        let mut candidates = Vec::from_iter(found.iter().filter_map(candidate));
+        merge_by_document(&mut candidates);
+        Ok(candidates)
     }
 
     /// All documents that may be among the nearest.
@@ -93,15 +112,20 @@ impl Run<'_> {
                 return;
             }
             candidates.push((id, bounds));
-            if candidates.len() >= room {
+            if candidates.len() < room {
+                return;
+            }
+            merge_by_document(&mut candidates);
+            if candidates.len() >= count {
                 let by_high = |left: &(u32, Bounds), right: &(u32, Bounds)| {
                     left.1.high.total_cmp(&right.1.high)
                 };
                 radius = candidates.select_nth_unstable_by(last, by_high).1.1.high;
                 candidates.retain(|it| it.1.low <= radius);
-                room = room.max(2 * candidates.len());
             }
+            room = room.max(2 * candidates.len());
         })?;
+        merge_by_document(&mut candidates);
         Ok(candidates)
     }
 
@@ -119,7 +143,7 @@ impl Run<'_> {
                 unsure.insert(id);
             }
         })?;
-        self.each_summary(&unsure, &mut |id, summary| {
+        self.each_summary(&(unsure - &inside), &mut |id, summary| {
             inside.extend(
                 self.exact_distance(target, summary.key)?.filter(|it| *it <= radius).and(Some(id)),
             );
@@ -128,6 +152,8 @@ impl Run<'_> {
         Ok(inside)
     }
 
+    /// Visits bounds on the distances of these documents. One with several vectors comes several
+    /// times, and its nearest vector is in one of the visits.
     fn each_bounds(
         &self,
         target: &Target,
@@ -149,10 +175,44 @@ impl Run<'_> {
                 }
             }
             self.spend(4)
-        })
+        })?;
+        if self.index.further_vectors(field.number) == 0 {
+            return Ok(());
+        }
+        self.each_further_bounds(target, &probe, ids, visit)
     }
 
-    /// The distance of a key's original vector, if it has one.
+    /// Visits the bounds of each block of further vectors.
+    fn each_further_bounds(
+        &self,
+        target: &Target,
+        probe: &Probe,
+        ids: &RoaringBitmap,
+        mut visit: impl FnMut(u32, Bounds),
+    ) -> Result<()> {
+        let (field, space) = self.vector_field(target)?;
+        let mut left = ids.clone();
+        let mut number = 0;
+        while !left.is_empty() {
+            let prefix = self.index.keys.of_field(Kind::FurtherCodes, field.number, number);
+            each_numbered(self.rows, &prefix, &std::mem::take(&mut left), &mut |id, block| {
+                let codes = block.chunks(space.code_bytes());
+                // Only a full block may be followed by another.
+                if codes.len() == space.codes_per_block() as usize {
+                    left.insert(id);
+                }
+                let bounds = codes.filter_map(Code::decode).map(|code| probe.bounds(code));
+                if let Some(nearest) = bounds.reduce(Bounds::nearer) {
+                    visit(id, nearest);
+                }
+                self.spend(4)
+            })?;
+            number += 1;
+        }
+        Ok(())
+    }
+
+    /// The distance of a key's nearest original vector, if it has any.
     pub(super) fn exact_distance(&self, target: &Target, key: &[u8]) -> Result<Option<f64>> {
         let (field, _) = self.vector_field(target)?;
         self.distance_in(target, &self.document(key, Some(&[&field.path]))?)
@@ -160,8 +220,13 @@ impl Run<'_> {
 
     pub(super) fn distance_in(&self, target: &Target, document: &Document) -> Result<Option<f64>> {
         let (field, space) = self.vector_field(target)?;
-        let vector = self.index.definition.vector((field, space), document)?;
-        Ok(vector.map(|vector| space.distance(&target.vector, &vector)))
+        let mut nearest = None;
+        for vector in self.index.definition.vectors(field, space, document) {
+            let distance = space.distance(&target.vector, &vector?);
+            nearest = Some(nearest.map_or(distance, |other| distance.min(other)));
+            self.spend(1)?;
+        }
+        Ok(nearest)
     }
 
     pub(super) fn vector_field(&self, target: &Target) -> Result<(&Field, &Space)> {
@@ -179,4 +244,15 @@ impl Run<'_> {
         })?;
         Ok(key)
     }
+}
+
+/// Leaves one candidate for each document.
+fn merge_by_document(candidates: &mut Vec<(u32, Bounds)>) {
+    candidates.sort_unstable_by_key(|(id, _)| *id);
+    candidates.dedup_by(|(id, bounds), (kept_id, kept)| {
+        if id == kept_id {
+            *kept = kept.nearer(*bounds);
+        }
+        id == kept_id
+    });
 }

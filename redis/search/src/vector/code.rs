@@ -56,6 +56,13 @@ pub(crate) struct Bounds {
     pub(crate) high: f64,
 }
 
+impl Bounds {
+    /// The bounds on the smaller of two distances.
+    pub(crate) fn nearer(self, other: Bounds) -> Bounds {
+        Bounds { low: self.low.min(other.low), high: self.high.min(other.high) }
+    }
+}
+
 impl Space {
     pub(crate) fn code_bytes(&self) -> usize {
         HEAD_BYTES + self.dimensions

@@ -4,13 +4,14 @@
 //! greedily through the sparse layers, and then explores layer 0 around the best vectors so far.
 //!
 //! A removed vector leaves no tombstone. Its neighbours are linked to each other instead. Other
-//! links to it lead nowhere, or to the next document with its ID, until their list is pruned.
+//! links to it lead nowhere, or to the next vector with its ID, until their list is pruned.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use foldhash::{HashSet, HashSetExt};
+use neokv_encoding::search::VectorId;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::code::{Code, Probe};
@@ -21,7 +22,7 @@ use crate::error::Result;
 #[derive(Clone)]
 pub(crate) struct Near {
     distance: f64,
-    pub(crate) id: u32,
+    pub(crate) id: VectorId,
     pub(crate) code: Arc<[u8]>,
 }
 
@@ -50,7 +51,7 @@ pub(crate) struct Goal<'a> {
     /// How many vectors it keeps.
     pub(crate) width: usize,
     /// The others are only passed through.
-    pub(crate) is_allowed: &'a dyn Fn(u32) -> bool,
+    pub(crate) is_allowed: &'a dyn Fn(VectorId) -> bool,
     /// It gives up, and finds nothing, after it has seen this many.
     pub(crate) max_visits: usize,
     /// Is called before each step, and may end the search.
@@ -70,12 +71,12 @@ impl Nodes<'_> {
     }
 
     /// Links a vector whose code is stored.
-    pub(crate) fn insert(&self, id: u32, probe: &Probe) -> Result<()> {
+    pub(crate) fn insert(&self, id: VectorId, probe: &Probe) -> Result<()> {
         let (top, start) = (self.top_layer(id), self.start()?);
         let mut layers = vec![Vec::new(); top + 1];
         let mut found = self.descend(probe, top)?;
         let width = self.space.ef_construction.max(self.space.degree);
-        // Links to the last document with this ID may lead here already.
+        // Links to the last vector with this ID may lead here already.
         let goal = Goal { is_allowed: &|other| other != id, ..Goal::nearest(width) };
         let shared_layers = start.map_or(0, |start| self.top_layer(start) + 1);
         for (layer, links) in layers.iter_mut().enumerate().take(shared_layers).rev() {
@@ -91,7 +92,7 @@ impl Nodes<'_> {
     }
 
     /// Takes a vector out of the graph.
-    pub(crate) fn remove(&self, id: u32) -> Result<()> {
+    pub(crate) fn remove(&self, id: VectorId) -> Result<()> {
         let layers = self.links(id)?;
         self.set_links(id, &[]);
         let mut successor = None;
@@ -108,7 +109,7 @@ impl Nodes<'_> {
 
     /// Each neighbour of a removed vector has lost a link from it, and perhaps one to it. It gets
     /// both from the nearest other neighbours that lack them.
-    fn bridge(&self, removed: u32, neighbours: &[Near], layer: usize) -> Result<()> {
+    fn bridge(&self, removed: VectorId, neighbours: &[Near], layer: usize) -> Result<()> {
         for neighbour in neighbours {
             let others = self.sorted_from(&neighbour.code, neighbours.to_vec());
             let others =
@@ -130,7 +131,7 @@ impl Nodes<'_> {
     }
 
     /// Adds a link, and prunes the list if it is full.
-    fn link(&self, from: u32, to: u32, layer: usize) -> Result<()> {
+    fn link(&self, from: VectorId, to: VectorId, layer: usize) -> Result<()> {
         let (mut layers, code) = (self.links(from)?, self.code(from)?);
         let (Some(links), Some(code)) = (layers.get_mut(layer), code) else { return Ok(()) };
         if links.contains(&to) {
@@ -147,14 +148,14 @@ impl Nodes<'_> {
 
     /// Chooses neighbours in different directions: it skips a candidate that is nearer to a chosen
     /// one than to the vector itself. The candidates are in order.
-    fn select(&self, candidates: &[Near], most: usize) -> Vec<u32> {
-        let mut chosen: Vec<(u32, Probe, &[u8])> = Vec::new();
+    fn select(&self, candidates: &[Near], most: usize) -> Vec<VectorId> {
+        let mut chosen: Vec<(VectorId, Probe, &[u8])> = Vec::new();
         for candidate in candidates {
             let Some(code) = Code::decode(&candidate.code).filter(|_| chosen.len() < most) else {
                 break;
             };
             // Copies of one vector would otherwise fill each other's lists, and form an island.
-            let is_covered = |(_, probe, bytes): &(u32, Probe, &[u8])| {
+            let is_covered = |(_, probe, bytes): &(VectorId, Probe, &[u8])| {
                 probe.estimate(code) < candidate.distance || **bytes == *candidate.code
             };
             if !chosen.iter().any(is_covered) {
@@ -209,16 +210,17 @@ impl Nodes<'_> {
         Ok(best.into_sorted_vec())
     }
 
-    fn measure(&self, probe: &Probe, id: u32) -> Result<Option<Near>> {
+    fn measure(&self, probe: &Probe, id: VectorId) -> Result<Option<Near>> {
         let near = |code: Arc<[u8]>| {
             Some(Near { distance: probe.estimate(Code::decode(&code)?), id, code })
         };
         Ok(self.code(id)?.and_then(near))
     }
 
-    /// Those of these documents that still have a vector.
-    fn with_codes(&self, ids: &[u32]) -> Result<Vec<Near>> {
-        let near = |id: &u32| Ok(self.code(*id)?.map(|code| Near { distance: 0.0, id: *id, code }));
+    /// Those of these vectors that still exist.
+    fn with_codes(&self, ids: &[VectorId]) -> Result<Vec<Near>> {
+        let near =
+            |id: &VectorId| Ok(self.code(*id)?.map(|code| Near { distance: 0.0, id: *id, code }));
         ids.iter().map(near).filter_map(Result::transpose).collect()
     }
 
@@ -232,10 +234,10 @@ impl Nodes<'_> {
         others
     }
 
-    /// The highest layer of a document. It depends only on the ID, so old links keep their layer.
-    fn top_layer(&self, id: u32) -> usize {
+    /// The highest layer of a vector. It depends only on the ID, so old links keep their layer.
+    fn top_layer(&self, id: VectorId) -> usize {
         let degree = self.space.degree as u64;
-        let hash = Some(xxh3_64(&id.to_be_bytes()) | 1 << 63);
+        let hash = Some(xxh3_64(&id.encode()) | 1 << 63);
         std::iter::successors(hash, |it| Some(it / degree))
             .take_while(|it| it % degree == 0)
             .count()

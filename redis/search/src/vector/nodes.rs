@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use neokv_encoding::search::{Kind, decode_id, decode_links, encode_links};
+use neokv_encoding::search::{Kind, VectorId, decode_links, encode_links};
 use parking_lot::RwLock;
 use quick_cache::Weighter;
 
@@ -25,8 +25,8 @@ pub struct Cache {
     owners: AtomicU64,
 }
 
-/// The owner, kind, field and document of an item.
-type Name = (u64, Kind, u16, u32);
+/// The owner, kind, field and vector of an item.
+type Name = (u64, Kind, u16, VectorId);
 
 #[derive(Clone)]
 struct ByLength;
@@ -79,8 +79,8 @@ pub(crate) struct Nodes<'a> {
 }
 
 impl Nodes<'_> {
-    /// The code of a document's vector, if it has one.
-    pub(crate) fn code(&self, id: u32) -> Result<Option<Arc<[u8]>>> {
+    /// The code of a vector, if that exists.
+    pub(crate) fn code(&self, id: VectorId) -> Result<Option<Arc<[u8]>>> {
         self.cached(Kind::Codes, id, || {
             let block = self.batch.get(&self.block_key(id))?.unwrap_or_default();
             let code = block.get(self.place(id)).filter(|code| Code::decode(code).is_some());
@@ -88,25 +88,26 @@ impl Nodes<'_> {
         })
     }
 
-    /// Its neighbours in each layer; none if it has no vector.
-    pub(crate) fn links(&self, id: u32) -> Result<Vec<Vec<u32>>> {
-        let key = || self.keys.of_field(Kind::Links, self.field, id);
-        let row = self.cached(Kind::Links, id, || Ok(self.batch.get(&key())?.map(Arc::from)))?;
+    /// Its neighbours in each layer; none if it does not exist.
+    pub(crate) fn links(&self, id: VectorId) -> Result<Vec<Vec<VectorId>>> {
+        let read = || Ok(self.batch.get(&self.links_key(&id.encode()))?.map(Arc::from));
+        let row = self.cached(Kind::Links, id, read)?;
         Ok(decode_links(row.as_deref().unwrap_or_default())?)
     }
 
     /// Where a search enters the graph.
-    pub(crate) fn start(&self) -> Result<Option<u32>> {
-        Ok(self.batch.get(&self.start_key())?.as_deref().map(decode_id).transpose()?)
+    pub(crate) fn start(&self) -> Result<Option<VectorId>> {
+        Ok(self.batch.get(&self.start_key())?.as_deref().map(VectorId::decode).transpose()?)
     }
 
-    /// Any document in the graph.
-    pub(crate) fn any(&self) -> Result<Option<u32>> {
-        let prefix = self.keys.of_entry(&entry(Kind::Links, self.field, &[]), &[]);
-        self.batch.any_with(&prefix)?.map(|key| Ok(self.keys.split(&key)?.1)).transpose()
+    /// Any vector in the graph.
+    pub(crate) fn any(&self) -> Result<Option<VectorId>> {
+        let prefix = self.links_key(&[]);
+        let Some(key) = self.batch.any_with(&prefix)? else { return Ok(None) };
+        Ok(Some(VectorId::decode(key.get(prefix.len()..).unwrap_or_default())?))
     }
 
-    pub(crate) fn set_code(&self, id: u32, code: Option<&[u8]>) -> Result<()> {
+    pub(crate) fn set_code(&self, id: VectorId, code: Option<&[u8]>) -> Result<()> {
         let (place, length) = (self.place(id), self.space.code_bytes());
         self.batch.edit(self.block_key(id), |block| {
             block.resize(block.len().max(place.end), ABSENT);
@@ -121,35 +122,49 @@ impl Nodes<'_> {
         Ok(())
     }
 
-    /// Without layers, the document leaves the graph.
-    pub(crate) fn set_links(&self, id: u32, layers: &[Vec<u32>]) {
+    /// Without layers, the vector leaves the graph.
+    pub(crate) fn set_links(&self, id: VectorId, layers: &[Vec<VectorId>]) {
         let row = (!layers.is_empty()).then(|| encode_links(layers));
         self.keep(Kind::Links, id, row.as_deref().map(Arc::from));
-        self.batch.set(self.keys.of_field(Kind::Links, self.field, id), row);
+        self.batch.set(self.links_key(&id.encode()), row);
     }
 
-    pub(crate) fn set_start(&self, id: Option<u32>) {
-        self.batch.set(self.start_key(), id.map(|id| id.to_be_bytes().into()));
+    pub(crate) fn set_start(&self, id: Option<VectorId>) {
+        self.batch.set(self.start_key(), id.map(VectorId::encode));
     }
 
     fn start_key(&self) -> Vec<u8> {
         self.keys.of(Kind::Start, &self.field.to_be_bytes())
     }
 
-    fn block_key(&self, id: u32) -> Vec<u8> {
-        self.keys.of_field(Kind::Codes, self.field, id / self.space.codes_per_block())
+    fn links_key(&self, id: &[u8]) -> Vec<u8> {
+        self.keys.of_entry(&entry(Kind::Links, self.field, &[]), id)
     }
 
-    /// Where a document's code is in its block.
-    fn place(&self, id: u32) -> std::ops::Range<usize> {
-        let start = offset(id, self.space.codes_per_block()) * self.space.code_bytes();
+    /// The first vectors of many documents share a block. The others of each have their own, so
+    /// that a document with many leaves no gaps in the blocks of those with few.
+    fn block_key(&self, id: VectorId) -> Vec<u8> {
+        let per_block = self.space.codes_per_block();
+        let Some(further) = id.position.checked_sub(1) else {
+            return self.keys.of_field(Kind::Codes, self.field, id.document / per_block);
+        };
+        let mut key =
+            self.keys.of_field(Kind::FurtherCodes, self.field, u32::from(further) / per_block);
+        key.extend(id.document.to_be_bytes());
+        key
+    }
+
+    /// Where a code is in its block.
+    fn place(&self, id: VectorId) -> std::ops::Range<usize> {
+        let number = id.position.checked_sub(1).map_or(id.document, u32::from);
+        let start = offset(number, self.space.codes_per_block()) * self.space.code_bytes();
         start..start + self.space.code_bytes()
     }
 
     fn cached(
         &self,
         kind: Kind,
-        id: u32,
+        id: VectorId,
         read: impl FnOnce() -> Result<Option<Arc<[u8]>>>,
     ) -> Result<Option<Arc<[u8]>>> {
         let CacheHandle { cache, owner, version, newest } = self.handle;
@@ -165,7 +180,7 @@ impl Nodes<'_> {
         Ok(found)
     }
 
-    fn keep(&self, kind: Kind, id: u32, bytes: Option<Arc<[u8]>>) {
+    fn keep(&self, kind: Kind, id: VectorId, bytes: Option<Arc<[u8]>>) {
         let (items, name) = (&self.handle.cache.items, (self.handle.owner, kind, self.field, id));
         match bytes {
             Some(bytes) => items.insert(name, bytes),

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod aggregates;
 #[cfg(test)]
+mod chunks;
+#[cfg(test)]
 mod expressions;
 #[cfg(test)]
 mod life;
