@@ -20,9 +20,12 @@ pub const BACKLOG: &[u8] = b"search-backlog";
 /// In place of a field, says that a deadline is that of the whole key.
 pub const WHOLE_KEY: u16 = u16::MAX;
 
-/// The field of a document that is invalid until some of its fields expire. It is listed as
+/// The field of a document that is left out until some of its fields expire. It is listed as
 /// missing, and its deadline is that time.
 pub const HIDDEN: u16 = WHOLE_KEY - 1;
+
+/// In place of a field, marks the value of SCORE_FIELD in a summary, and its deadline.
+pub const SCORE: u16 = HIDDEN - 1;
 
 const NAME: &Field = &Field::new("name", "the row belongs to the search indexes of this store");
 const NAMESPACE: &Field =
@@ -33,7 +36,8 @@ const KIND: &Field =
     &Field::new("kind", "what the row holds").show(show_kind).evidence(evidence::tag);
 const FIELD: &Field = &Field::new(
     "field",
-    "its position in the schema; 65535 is the whole key, and 65534 hides an invalid document",
+    "its position in the schema; 65535 is the whole key, 65534 hides a document, and 65533 is its \
+     score",
 );
 const USER_KEY: &Field = &Field::new("key", "the key of the document");
 const TERM: &Field = &Field::new("term", "a tag, a word or the stem of a word");

@@ -30,7 +30,7 @@ mod vector;
 
 pub(crate) use self::key::read_key;
 pub use self::key::{
-    BACKLOG, HIDDEN, IndexId, Kind, PREFIXES, QUEUE, ROWS, WHOLE_KEY, backlog_key,
+    BACKLOG, HIDDEN, IndexId, Kind, PREFIXES, QUEUE, ROWS, SCORE, WHOLE_KEY, backlog_key,
     decode_backlog_key, is_row,
 };
 pub(crate) use self::value::read_value;

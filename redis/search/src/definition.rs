@@ -7,7 +7,7 @@ use frostem::{Algorithm, Stemmer};
 use neokv_encoding::search::{decode_strings, encode_strings};
 
 use crate::error::{Result, invalid, shown, unsupported};
-use crate::source::KeyType;
+use crate::source::{Document, KeyType};
 use crate::text::{STOP_WORDS, lower};
 use crate::vector::Space;
 use crate::words::{Words, named, upper};
@@ -142,6 +142,24 @@ fn factor(words: &mut Words<'_>, of: &str) -> Result<f64> {
     }
 }
 
+/// Says whether a key belongs in an index.
+pub(crate) type Condition = dyn Fn(&[u8], &Document) -> bool + Send + Sync;
+
+/// The option FILTER. The module `filter` builds it.
+pub(crate) struct Filter {
+    /// The expression, as it was given.
+    pub(crate) text: String,
+    /// What it reads of a document.
+    pub(crate) paths: Vec<String>,
+    pub(crate) accepts: Box<Condition>,
+}
+
+impl std::fmt::Debug for Filter {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.text.fmt(formatter)
+    }
+}
+
 /// Which keys an index covers, and which of their fields.
 #[derive(Debug)]
 pub struct Definition {
@@ -150,7 +168,14 @@ pub struct Definition {
     /// As they were given.
     pub(crate) listed_prefixes: Vec<Bytes>,
     prefixes: Vec<Bytes>,
+    pub(crate) filter: Option<Filter>,
+    /// The score of a document that has none of its own.
     pub(crate) score: f64,
+    /// The path of a document's own score.
+    pub(crate) score_field: Option<String>,
+    /// Changes nothing: a replica may rebuild its index at any time, and cannot tell which keys are
+    /// older than the definition.
+    pub(crate) skips_initial_scan: bool,
     pub(crate) language: Algorithm,
     /// `None` stands for [`STOP_WORDS`].
     pub(crate) stop_words: Option<BTreeSet<Vec<u8>>>,
@@ -173,18 +198,27 @@ impl Definition {
             on: KeyType::Hash,
             listed_prefixes: Vec::new(),
             prefixes: Vec::new(),
+            filter: None,
             score: 1.0,
+            score_field: None,
+            skips_initial_scan: false,
             language: Algorithm::English,
             stop_words: None,
             hints: Vec::new(),
             fields: Vec::new(),
         };
         let words = &mut Words(words);
+        // It is compiled when the fields are known.
+        let mut filter = None;
         while !words.eat("SCHEMA") {
             let Some(option) = words.keyword() else { return invalid("No schema found") };
-            definition.parse_option(&option, words)?;
+            match option.as_str() {
+                "FILTER" => filter = Some(words.text(&option)?),
+                _ => definition.parse_option(&option, words)?,
+            }
         }
         definition.parse_fields(words)?;
+        definition.filter = filter.map(|text| definition.compile_filter(text)).transpose()?;
         if definition.listed_prefixes.is_empty() {
             definition.listed_prefixes.push(Bytes::new());
         }
@@ -205,6 +239,8 @@ impl Definition {
                 self.listed_prefixes.extend(prefixes.map(|it| Bytes::copy_from_slice(it)));
             }
             "SCORE" => self.score = factor(words, option)?,
+            "SCORE_FIELD" => self.score_field = Some(words.text(option)?.into()),
+            "SKIPINITIALSCAN" => self.skips_initial_scan = true,
             "LANGUAGE" => self.language = language(words)?,
             "STOPWORDS" => {
                 let listed = words.counted(option)?.0.iter();
@@ -248,6 +284,11 @@ impl Definition {
         Definition::parse(&Vec::from_iter(words))
     }
 
+    /// Whether it has an option that a store below format level 9 cannot decode.
+    pub fn needs_level_9(&self) -> bool {
+        self.filter.is_some() || self.score_field.is_some() || self.skips_initial_scan
+    }
+
     /// The type of its keys.
     pub fn key_type(&self) -> KeyType {
         self.on
@@ -267,9 +308,16 @@ impl Definition {
             .is_some_and(|it| key.starts_with(it))
     }
 
-    /// The paths of its fields, each once.
+    /// The paths that it reads of a document, each once.
     pub fn paths(&self) -> Vec<&str> {
-        Vec::from_iter(BTreeSet::from_iter(self.fields.iter().map(|field| field.path.as_str())))
+        let of_fields = self.fields.iter().map(|field| field.path.as_str());
+        Vec::from_iter(BTreeSet::from_iter(of_fields.chain(self.option_paths())))
+    }
+
+    /// The paths that FILTER and SCORE_FIELD read.
+    pub(crate) fn option_paths(&self) -> impl Iterator<Item = &str> {
+        let of_filter = self.filter.iter().flat_map(|filter| &filter.paths);
+        of_filter.chain(&self.score_field).map(String::as_str)
     }
 
     pub(crate) fn field(&self, name: &str) -> Option<&Field> {

@@ -1,10 +1,10 @@
 //! From a document to what an index holds of it.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use neokv_encoding::double::encode_key;
-use neokv_encoding::search::{HIDDEN, Kind, Size, SortValue, Summary, WHOLE_KEY};
+use neokv_encoding::search::{HIDDEN, Kind, SCORE, Size, SortValue, Summary, WHOLE_KEY};
 use neokv_encoding::slot::slot_of;
 
 use crate::definition::{Definition, Field, Flag, Type};
@@ -42,34 +42,68 @@ pub(crate) struct Extracted {
     pub(crate) failure: Option<String>,
 }
 
+/// When a filter accepts a document. It may change its verdict as the document's fields expire.
+#[derive(Default)]
+struct Period {
+    /// 0 if it does from the start.
+    from_ms: u64,
+    /// 0 if it never stops.
+    until_ms: u64,
+}
+
 impl Definition {
-    /// Fails with [`Error::Invalid`] if a value that never expires does not suit its field.
-    pub(crate) fn extract(&self, key: &[u8], document: &Document) -> Result<Extracted> {
+    /// `None` if the filter refuses the document. Fails with [`Error::Invalid`] if a value that
+    /// never expires does not suit its field.
+    ///
+    /// No write marks the time at which a field expires. So a document that is refused or invalid
+    /// only until then is indexed now, and hidden meanwhile.
+    pub(crate) fn extract(&self, key: &[u8], document: &Document) -> Result<Option<Extracted>> {
+        let Some(period) = self.accepted_period(key, document) else { return Ok(None) };
+        let (mut found, valid_ms) =
+            self.extract_once_valid(key, &document.remainder(period.from_ms))?;
+        let hidden_until_ms = period.from_ms.max(valid_ms);
+        if hidden_until_ms != 0 {
+            found.add(term_entry(Kind::Missing, HIDDEN, b""))?;
+            found.add_deadline(hidden_until_ms, HIDDEN)?;
+        }
+        found.add_deadline(period.until_ms, WHOLE_KEY)?;
+        Ok(Some(found))
+    }
+
+    /// The first period in which the filter accepts a document. A second one begins when the
+    /// expired fields are deleted, which is a write.
+    fn accepted_period(&self, key: &[u8], document: &Document) -> Option<Period> {
+        let Some(filter) = &self.filter else { return Some(Period::default()) };
+        let values = filter.paths.iter().flat_map(|path| document.at(path));
+        let times = BTreeSet::from_iter(values.map(|value| value.expire_ms).chain([0]));
+        let is_accepted = |time_ms: &u64| (filter.accepts)(key, &document.remainder(*time_ms));
+        let mut times = times.into_iter();
+        let from_ms = times.find(is_accepted)?;
+        let until_ms = times.find(|time_ms| !is_accepted(time_ms)).unwrap_or(0);
+        Some(Period { from_ms, until_ms })
+    }
+
+    /// What is left when the invalid fields have expired, and that time. It is 0 if all are valid.
+    fn extract_once_valid(&self, key: &[u8], document: &Document) -> Result<(Extracted, u64)> {
         let why = match self.extract_valid(key, document) {
             Err(Error::Invalid(why)) => why,
-            other => return other,
+            other => return Ok((other?, 0)),
         };
-        // No write marks the time at which an invalid field expires. So the rest is indexed now,
-        // and hidden until then.
-        let remainder = |time_ms: u64| {
-            let mut rest = document.clone();
-            rest.values.retain(|value| !(1..=time_ms).contains(&value.expire_ms));
-            self.extract_valid(key, &rest)
-        };
+        let extract_at = |time_ms: u64| self.extract_valid(key, &document.remainder(time_ms));
         let mut deadlines = Vec::from_iter(document.values.iter().map(|value| value.expire_ms));
         deadlines.retain(|time_ms| *time_ms != 0);
         deadlines.sort_unstable();
-        let first_valid = deadlines.partition_point(|time_ms| remainder(*time_ms).is_err());
+        let first_valid = deadlines.partition_point(|time_ms| extract_at(*time_ms).is_err());
         let Some(time_ms) = deadlines.get(first_valid) else { return invalid(why) };
-        let mut found = remainder(*time_ms)?;
-        found.add(term_entry(Kind::Missing, HIDDEN, b""))?;
-        found.add_deadline(*time_ms, HIDDEN)?;
-        Ok(Extracted { failure: Some(why), ..found })
+        Ok((Extracted { failure: Some(why), ..extract_at(*time_ms)? }, *time_ms))
     }
 
     fn extract_valid(&self, key: &[u8], document: &Document) -> Result<Extracted> {
         // By field, because several may have the same path.
-        let values = self.fields.iter().flat_map(|field| document.at(&field.path));
+        let of_fields = self.fields.iter().map(|field| field.path.as_str());
+        let of_options =
+            self.option_paths().filter(|path| !self.fields.iter().any(|it| it.path == *path));
+        let values = of_fields.chain(of_options).flat_map(|path| document.at(path));
         if values.map(|it| it.bytes.len()).sum::<usize>() > MAX_DOCUMENT_BYTES {
             return invalid(format!("the indexed values exceed {MAX_DOCUMENT_BYTES} bytes"));
         }
@@ -95,8 +129,24 @@ impl Definition {
             };
             Some((field.number, value))
         });
-        found.summary = Summary { key, values: values.collect() }.encode();
+        let mut values = Vec::from_iter(values);
+        if let Some((score, expire_ms)) = self.own_score(document) {
+            values.push((SCORE, SortValue::Number(score)));
+            found.add_deadline(expire_ms, SCORE)?;
+        }
+        found.summary = Summary { key, values }.encode();
         Ok(found)
+    }
+
+    /// The value of SCORE_FIELD if that is a finite number, and when it expires.
+    fn own_score(&self, document: &Document) -> Option<(f64, u64)> {
+        let path = self.score_field.as_ref()?;
+        let value = document.at(path).next()?;
+        let score = match self.on {
+            KeyType::Hash => parse_double(&value.bytes)?,
+            KeyType::Json => parse_double(document.matches(path).next()?)?,
+        };
+        score.is_finite().then_some((score, value.expire_ms))
     }
 
     /// The strings or numbers of a field, as text. JSON arrays are flattened, without their nulls.

@@ -26,6 +26,7 @@
 //! | `query` | the query language |
 //! | `figures`, `part` | one store's sizes and counts, and its result |
 //! | `aggregate` | the steps of FT.AGGREGATE |
+//! | `filter` | the expression of an index's FILTER; `definition` calls down to compile it |
 //! | `search` | the arguments of FT.SEARCH and FT.AGGREGATE |
 //! | `run` | matching, scoring and ranking |
 //! | `reply` | merging the parts into a reply |
@@ -45,6 +46,7 @@ mod definition;
 mod error;
 mod extract;
 mod figures;
+mod filter;
 mod geo;
 mod index;
 mod info;

@@ -113,6 +113,8 @@ pub struct Search {
     pub(crate) sort: Option<(String, bool)>,
     pub(crate) offset: usize,
     pub(crate) count: usize,
+    /// Whether its hits are in the order of their keys, whatever their scores.
+    pub(crate) lists_keys: bool,
     /// Only keys after this one are hits.
     pub(crate) after: Option<Bytes>,
     timeout: Option<Duration>,
@@ -136,6 +138,7 @@ impl Search {
             sort: None,
             offset: 0,
             count: 0,
+            lists_keys: false,
             after: None,
             timeout: None,
             sends_rows: false,
@@ -168,7 +171,12 @@ impl Search {
 
     /// Lists the first keys of the index, or those after a key, in order.
     pub fn keys(after: Option<Bytes>, count: usize) -> Search {
-        Search { after, count: count.min(MAX_RESULTS), ..Search::new(Purpose::Search) }
+        Search {
+            after,
+            count: count.min(MAX_RESULTS),
+            lists_keys: true,
+            ..Search::new(Purpose::Search)
+        }
     }
 
     /// Makes a store send the rows of FT.AGGREGATE, for a store that cannot merge anything else.

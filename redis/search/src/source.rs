@@ -1,5 +1,6 @@
 //! Where an index finds its rows and its documents, and the writes that it asks for.
 
+use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -76,6 +77,16 @@ impl Document {
     /// Adds a value that was found at a path.
     pub fn push(&mut self, path: impl Into<Bytes>, value: impl Into<Bytes>, expire_ms: u64) {
         self.values.push(Value { path: path.into(), bytes: value.into(), expire_ms });
+    }
+
+    /// What is left of it at a time.
+    pub(crate) fn remainder(&self, time_ms: u64) -> Cow<'_, Document> {
+        let has_expired = |value: &Value| (1..=time_ms).contains(&value.expire_ms);
+        let mut rest = Cow::Borrowed(self);
+        if self.values.iter().any(has_expired) {
+            rest.to_mut().values.retain(|value| !has_expired(value));
+        }
+        rest
     }
 
     pub(crate) fn at<'d>(&'d self, path: &'d str) -> impl Iterator<Item = &'d Value> {

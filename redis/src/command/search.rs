@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use neokv_commands::command::documents::check_path;
 use neokv_encoding::catalog::{Catalog, INDEXES};
-use neokv_encoding::level::{SEARCH, SEARCH_CHANGES};
+use neokv_encoding::level::{INDEX_OPTIONS, SEARCH, SEARCH_CHANGES};
 use neokv_resp::Reply;
 use neokv_search::{Definition, KeyType, Search};
 
@@ -142,6 +142,12 @@ fn create(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     check_available(cx)?;
     let name = new_name(args::get(args, 1)?)?;
     let definition = Definition::parse(args::rest(args, 2)).map_err(refusal)?;
+    if definition.needs_level_9() && cx.host.services().level.get() < INDEX_OPTIONS {
+        return Err(CommandError::custom(format!(
+            "ERR FILTER, SCORE_FIELD and SKIPINITIALSCAN need format level {INDEX_OPTIONS}; finish \
+             the upgrade with neoctl meta level"
+        )));
+    }
     check_paths(&definition)?;
     authorize(cx, args, &definition, true)?;
     let namespace = cx.session.namespace();

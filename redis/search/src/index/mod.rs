@@ -173,7 +173,7 @@ impl Index {
     fn read(&self, key: &[u8], documents: &dyn Documents) -> Result<Option<Extracted>> {
         let definition = &self.definition;
         let document = documents.read(key, definition.on, Some(&definition.paths()))?;
-        document.map(|document| definition.extract(key, &document)).transpose()
+        document.map_or(Ok(None), |document| definition.extract(key, &document))
     }
 
     fn save_header(&self, batch: &Batch<'_>) {

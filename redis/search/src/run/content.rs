@@ -148,7 +148,12 @@ impl Run<'_> {
             return;
         }
         let named = cells.len();
+        // As in Redis, a document's score is not part of its content.
+        let score_field = self.index.definition.score_field.as_deref();
         for value in document.values {
+            if score_field.is_some_and(|path| value.path == path) {
+                continue;
+            }
             if !cells.iter().take(named).any(|cell| cell.name == value.path) {
                 cells.push(Cell::of_text(value.bytes).named(value.path));
             }

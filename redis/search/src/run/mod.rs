@@ -2,7 +2,7 @@
 //!
 //! 1. The **universe** is the live documents of the searched slots that have not expired.
 //! 2. [`matching`] narrows it to a bitmap, and [`vectors`] may keep only the nearest.
-//! 3. [`ranking`] finds the first hits, by their [`scores`] or a field.
+//! 3. [`ranking`] finds the first hits, by their [`scores`] times a [`score_field`], or by a field.
 //! 4. [`content`] reads what is returned of those.
 //!
 //! FT.INFO only [`counts`] the universe, and FT.TAGVALS lists its [`tags`].
@@ -13,6 +13,7 @@ mod content;
 mod counts;
 mod matching;
 mod ranking;
+mod score_field;
 mod scores;
 mod steps;
 mod tags;

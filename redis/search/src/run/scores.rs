@@ -53,7 +53,7 @@ impl Run<'_> {
     /// The scores of these documents. One that is missing has [`Run::base_score`].
     pub(super) fn scores(&self, ids: &RoaringBitmap, totals: Option<&Part>) -> Result<Scores> {
         if !self.search.needs_statistics() {
-            return Ok(Scores::new());
+            return self.with_own_scores(Scores::new(), ids);
         }
         let count = usize::try_from(ids.len()).unwrap_or(usize::MAX);
         let each = BYTES_PER_DOCUMENT + BYTES_PER_LEVEL * self.search.query.filter.depth();
@@ -63,13 +63,15 @@ impl Run<'_> {
         let mut sizes = HashMap::new();
         self.each_size(ids, &mut |id, size| _ = sizes.insert(id, size))?;
         let mut scoring = Scoring { run: self, totals, counts: totals.counts.iter(), sizes };
-        let mut scores = scoring.of(&self.search.query.filter, ids)?;
-        scores.values_mut().for_each(|score| *score *= self.index.definition.score);
-        Ok(scores)
+        self.with_own_scores(scoring.of(&self.search.query.filter, ids)?, ids)
     }
 
     /// The score of a document that matches no word.
     pub(super) fn base_score(&self) -> f64 {
+        if self.index.definition.score_field.is_some() {
+            // No document is missing from the scores, and ranking takes this for the lowest.
+            return f64::NEG_INFINITY;
+        }
         if self.search.needs_statistics() { 0.0 } else { self.index.definition.score }
     }
 }

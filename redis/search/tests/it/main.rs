@@ -5,6 +5,8 @@ mod aggregates;
 #[cfg(test)]
 mod chunks;
 #[cfg(test)]
+mod documents;
+#[cfg(test)]
 mod expressions;
 #[cfg(test)]
 mod life;
