@@ -1,5 +1,6 @@
 //! Builds and takes apart the keys of one index's rows. [`neokv_encoding::search`] has the format.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use neokv_encoding::search::{IndexId, Kind};
@@ -51,17 +52,20 @@ pub(crate) fn entry(kind: Kind, field: u16, body: &[u8]) -> Vec<u8> {
     [&[kind as u8][..], &field.to_be_bytes(), body].concat()
 }
 
-/// The entry of a term's postings. A long term is cut, and a hash stands for its rest.
+/// The entry of a term's postings.
 pub(crate) fn term_entry(kind: Kind, field: u16, term: &[u8]) -> Vec<u8> {
-    let (start, rest) = term.split_at(term.len().min(MAX_TERM_BYTES));
-    let digest = if rest.is_empty() { Vec::new() } else { digest(rest) };
-    [&[kind as u8][..], &field.to_be_bytes(), start, &digest, &[0]].concat()
+    [&[kind as u8][..], &field.to_be_bytes(), &shortened(term), &[0]].concat()
 }
 
-/// A hash in bytes that UTF-8 never has, so that no pattern takes it for letters.
-fn digest(bytes: &[u8]) -> Vec<u8> {
-    let hash = xxh3_128(bytes);
-    (0..u128::BITS).step_by(3).map(|shift| 0xf8 | ((hash >> shift) & 0b111) as u8).collect()
+/// A term as rows hold it and patterns see it. A long one is cut, and a hash stands for its rest.
+pub(crate) fn shortened(term: &[u8]) -> Cow<'_, [u8]> {
+    let Some((start, rest @ [_, ..])) = term.split_at_checked(MAX_TERM_BYTES) else {
+        return term.into();
+    };
+    let hash = xxh3_128(rest);
+    // UTF-8 never has these bytes, so no pattern takes them for letters.
+    let digest = (0..u128::BITS).step_by(3).map(|shift| 0xf8 | ((hash >> shift) & 0b111) as u8);
+    start.iter().copied().chain(digest).collect()
 }
 
 /// The entry of a vector. It changes with the vector's code.

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
+use crate::keys::shortened;
+
 /// The words that are neither indexed nor searched, unless a definition lists others.
 pub(crate) const STOP_WORDS: [&str; 33] = [
     "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it",
@@ -147,9 +149,10 @@ impl Pattern {
     pub(crate) fn matches(&self, term: &[u8]) -> bool {
         match self {
             Pattern::Exact(wanted) => wanted == term,
-            Pattern::Wildcard(pieces) => matches_pieces(pieces, term),
+            Pattern::Wildcard(pieces) => matches_pieces(pieces, &shortened(term)),
             Pattern::Fuzzy(wanted, distance) => {
-                let [wanted, term] = [wanted, term].map(String::from_utf8_lossy);
+                let term = shortened(term);
+                let [wanted, term] = [&wanted[..], &term].map(String::from_utf8_lossy);
                 wanted.chars().count().abs_diff(term.chars().count()) <= *distance
                     && strsim::levenshtein(&wanted, &term) <= *distance
             }
