@@ -27,6 +27,7 @@
 //! | `figures`, `part` | one store's sizes and counts, and its result |
 //! | `aggregate` | the steps of FT.AGGREGATE |
 //! | `filter` | the expression of an index's FILTER; `definition` calls down to compile it |
+//! | `excerpt` | HIGHLIGHT and SUMMARIZE |
 //! | `search` | the arguments of FT.SEARCH and FT.AGGREGATE |
 //! | `run` | matching, scoring and ranking |
 //! | `reply` | merging the parts into a reply |
@@ -44,6 +45,7 @@ mod aggregate;
 mod alter;
 mod definition;
 mod error;
+mod excerpt;
 mod extract;
 mod figures;
 mod filter;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::aggregate::Pipeline;
 use crate::definition::{Definition, Flag, Type};
 use crate::error::{Result, invalid, shown, unsupported};
+use crate::excerpt::Excerpts;
 use crate::limits::MAX_RESULTS;
 use crate::memory::{Held, Memory};
 use crate::part::{Cell, Hit, Row};
@@ -107,6 +108,7 @@ pub struct Search {
     /// Whether it returns whole documents, besides its columns.
     pub(crate) shows_all: bool,
     pub(crate) columns: Vec<Column>,
+    pub(crate) excerpts: Excerpts,
     /// The names of those that the steps of FT.AGGREGATE read.
     pub(crate) inputs: BTreeSet<Bytes>,
     /// A field or a distance, and whether the order is descending.
@@ -134,6 +136,7 @@ impl Search {
             shows_scores: false,
             shows_all: false,
             columns: Vec::new(),
+            excerpts: Excerpts::default(),
             inputs: BTreeSet::new(),
             sort: None,
             offset: 0,
@@ -251,6 +254,8 @@ impl Search {
                 (Purpose::Aggregate(_), "LOAD") if words.eat("*") => self.shows_all = true,
                 (Purpose::Aggregate(_), "LOAD") => self.add_columns(words.counted(&option)?)?,
                 (Purpose::Aggregate(pipeline), _) => pipeline.add(&option, words)?,
+                (_, "HIGHLIGHT") => self.excerpts.highlight(words, definition)?,
+                (_, "SUMMARIZE") => self.excerpts.summarize(words, definition)?,
                 (_, "NOCONTENT") => has_content = false,
                 _ => self.take_search_option(&option, words)?,
             }

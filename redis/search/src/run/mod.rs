@@ -3,7 +3,7 @@
 //! 1. The **universe** is the live documents of the searched slots that have not expired.
 //! 2. [`matching`] narrows it to a bitmap, and [`vectors`] may keep only the nearest.
 //! 3. [`ranking`] finds the first hits, by their [`scores`] times a [`score_field`], or by a field.
-//! 4. [`content`] reads what is returned of those.
+//! 4. [`content`] reads what is returned of those, and [`excerpts`] may mark or shorten it.
 //!
 //! FT.INFO only [`counts`] the universe, and FT.TAGVALS lists its [`tags`].
 //!
@@ -11,6 +11,7 @@
 
 mod content;
 mod counts;
+mod excerpts;
 mod matching;
 mod ranking;
 mod score_field;
@@ -149,6 +150,7 @@ impl Search {
         let skipped =
             if scope.is_whole() && self.query.nearest.is_none() { self.offset } else { 0 };
         run.add_content(&mut hits, skipped)?;
+        run.add_excerpts(&mut hits, statistics)?;
         hits.shrink_to_fit();
         drop(run.document.take());
         Part { total, hits, ..Part::default() }.counted_in(run.take_working_memory())

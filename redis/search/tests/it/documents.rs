@@ -32,6 +32,8 @@ fn a_long_word_or_tag_finds_its_document() {
     ] {
         assert_eq!(store.keys(&query, "DIALECT 2"), expected, "{query:.40}");
     }
+    let marked = store.search("hello ~*x1", "HIGHLIGHT LIMIT 0 1 DIALECT 2");
+    assert_eq!(marked.matches("<b>").count(), 1, "a pattern sees no more of it than in the rows");
     assert_eq!(store.problems(), [""; 0]);
     store.put("a", None);
     assert_eq!(store.keys("xxx*", ""), "b");

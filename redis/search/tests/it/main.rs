@@ -7,6 +7,8 @@ mod chunks;
 #[cfg(test)]
 mod documents;
 #[cfg(test)]
+mod excerpts;
+#[cfg(test)]
 mod expressions;
 #[cfg(test)]
 mod life;

@@ -280,7 +280,7 @@ fn an_error_names_its_cause() {
         ("hat", "INFIELDS 1 nope", "ERR INFIELDS: unknown field 'nope'"),
         ("(red hat)=>{$inorder: yes}", "", "ERR INORDER: 'yes' is neither true nor false"),
         ("*", "LIMIT 1 1000000", "ERR LIMIT exceeds the maximum of 1000000"),
-        ("*", "HIGHLIGHT", "ERR 'HIGHLIGHT' is not supported; see docs/search.md"),
+        ("*", "EXPANDER", "ERR 'EXPANDER' is not supported; see docs/search.md"),
         ("*", "RETURN 2 a", "ERR RETURN has fewer than 2 arguments"),
     ] {
         assert_eq!(store.search(query, options), expected);
