@@ -113,6 +113,8 @@ mod search_life;
 #[cfg(test)]
 mod search_limits;
 #[cfg(test)]
+mod search_documents;
+#[cfg(test)]
 mod secret_rotation;
 #[cfg(test)]
 mod sentinel;
