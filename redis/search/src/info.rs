@@ -32,7 +32,7 @@ const DIALECTS: [&str; 4] = ["dialect_1", "dialect_2", "dialect_3", "dialect_4"]
 type Pairs = Vec<(&'static str, Reply)>;
 
 /// What FT.INFO shows besides the definition and the rows.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub struct Facts {
     /// The index's name.
     pub name: Bytes,
@@ -134,10 +134,12 @@ impl Definition {
             ("key_type", bulk(name_of(&KEY_TYPES, self.on))),
             ("prefixes", Reply::Array(self.listed_prefixes.iter().map(bulk).collect())),
         ];
+        pairs.extend(self.filter.as_ref().map(|filter| ("filter", bulk(&filter.text))));
         if self.language != Algorithm::English {
             pairs.push(("default_language", bulk(self.language.name())));
         }
         pairs.push(("default_score", Reply::Double(self.score)));
+        pairs.extend(self.score_field.as_ref().map(|path| ("score_field", bulk(path))));
         pairs.push(("indexes_all", bulk("false")));
         map(pairs)
     }

@@ -27,10 +27,6 @@ const MAX_ARGUMENTS: usize = 32_768;
 /// The property that holds the key of a document.
 pub(crate) const KEY: &str = "__key";
 
-/// The memory that one byte of a query or an argument may take when it is parsed. A vector of bytes
-/// becomes one of doubles.
-const PARSED_BYTES: usize = 8;
-
 /// How the words of a query add up to a score.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scorer {
@@ -389,9 +385,4 @@ impl Search {
         };
         order.then_with(|| left.key.cmp(&right.key))
     }
-}
-
-/// How many nodes a tree has.
-fn nodes(node: &Node) -> usize {
-    1 + node.children().iter().map(nodes).sum::<usize>()
 }

@@ -40,6 +40,11 @@ impl Cursors {
         Cursors { open: Mutex::default(), allowance: Budget::new(shares.searches / 2) }
     }
 
+    /// How many are open on the wanted indexes.
+    pub(crate) fn count(&self, is_wanted: impl Fn((u32, u64)) -> bool) -> u64 {
+        self.open.lock().keys().filter(|(index, _)| is_wanted(*index)).count() as u64
+    }
+
     /// Answers with the first page of a table, and keeps the rest under an ID made from `seed`.
     pub(crate) fn open(
         &self,

@@ -107,13 +107,13 @@ mod replicas;
 mod scenario;
 #[cfg(test)]
 mod search;
-mod search_load;
+#[cfg(test)]
+mod search_documents;
 #[cfg(test)]
 mod search_life;
 #[cfg(test)]
 mod search_limits;
-#[cfg(test)]
-mod search_documents;
+mod search_load;
 #[cfg(test)]
 mod secret_rotation;
 #[cfg(test)]

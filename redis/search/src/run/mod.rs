@@ -135,7 +135,6 @@ impl Search {
         } else if let Purpose::Tags(field) = self.purpose {
             return run.tags(field);
         }
-        run.check_bytes(self.query.bytes())?;
         let found = run.matches(&self.query.filter, &run.universe)?;
         if let Some(nearest) = &self.query.nearest {
             let count = usize::try_from(found.len()).unwrap_or(usize::MAX).min(nearest.count);

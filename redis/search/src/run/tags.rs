@@ -11,7 +11,7 @@ use crate::definition::{Definition, Type};
 use crate::error::{Result, corrupt, invalid};
 use crate::index::postings;
 use crate::keys::{entry, parts};
-use crate::limits::check_bytes;
+use crate::memory::Memory;
 use crate::part::{Hit, Part};
 use crate::search::{Purpose, Search};
 
@@ -36,15 +36,14 @@ impl Search {
     /// The reply to FT.TAGVALS, in the order of the tags.
     ///
     /// # Errors
-    /// It would take more than `max_bytes`.
-    pub fn reply_tags(parts: Vec<Part>, max_bytes: usize) -> Result<Reply> {
+    /// It does not fit into the memory.
+    pub fn reply_tags(parts: Vec<Part>, memory: &Memory) -> Result<Reply> {
         let mut tags = BTreeSet::new();
-        let mut bytes = 0;
+        let mut held = memory.empty();
         for hit in parts.into_iter().flat_map(|part| part.hits) {
             let size = hit.bytes();
             if tags.insert(hit.key) {
-                bytes += size;
-                check_bytes(bytes, max_bytes)?;
+                held.grow(size)?;
             }
         }
         Ok(Reply::Set(tags.into_iter().map(Reply::Bulk).collect()))
@@ -72,6 +71,6 @@ impl Run<'_> {
             }
             self.spend(1 + block.len() / 64).map(|()| true)
         })?;
-        Ok(Part { hits, ..Part::default() })
+        Part { hits, ..Part::default() }.counted_in(self.take_working_memory())
     }
 }

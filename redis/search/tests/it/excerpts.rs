@@ -119,7 +119,7 @@ fn memory_and_time_are_limited() {
         Search::parse(store.index.definition(), &words(&format!("hat {options}"))).unwrap()
     };
     let long = "x".repeat(1000);
-    let scope = store.scope(ALL).limited(200_000, &|| false);
+    let scope = store.scope(ALL).limited(&neokv_search::Memory::of(200_000), &|| false);
     assert!(parse("HIGHLIGHT").run(&scope, None).is_ok());
     for options in
         [format!("HIGHLIGHT TAGS {long} x"), format!("SUMMARIZE FRAGS 999 SEPARATOR {long}")]
@@ -127,7 +127,7 @@ fn memory_and_time_are_limited() {
         let error = parse(&options).run(&scope, None).unwrap_err();
         assert!(error.to_string().contains("more than 200000 bytes"), "{error}");
     }
-    let scope = store.scope(ALL).limited(usize::MAX, &|| true);
+    let scope = store.scope(ALL).limited(&neokv_search::Memory::default(), &|| true);
     assert!(parse("").run(&scope, None).is_ok(), "it ends before the first check");
     assert!(matches!(parse("HIGHLIGHT").run(&scope, None), Err(Error::Timeout)));
 }

@@ -16,7 +16,9 @@ fn info(store: &Store, shares: &[Range<u16>], protocol: Protocol) -> Reply {
 
 fn tags(store: &Store, field: &str, shares: &[Range<u16>]) -> neokv_search::Result<String> {
     let search = Search::parse_tags(store.index.definition(), &words(field))?;
-    let Reply::Set(tags) = Search::reply_tags(store.parts(&search, shares)?, usize::MAX)? else {
+    let Reply::Set(tags) =
+        Search::reply_tags(store.parts(&search, shares)?, &neokv_search::Memory::default())?
+    else {
         panic!("the tags are no set");
     };
     Ok(show(&Reply::Array(tags)))
@@ -108,8 +110,12 @@ fn the_tags_are_those_of_the_documents_that_exist() {
     assert_eq!(tags(&store, "x", &[ALL]).unwrap_err().to_string(), "ERR No such field");
 
     let search = Search::parse_tags(store.index.definition(), &words("g")).unwrap();
-    let on_a_store = search.run(&store.scope(ALL).limited(200, &|| false), None).unwrap_err();
-    let merged = Search::reply_tags(store.parts(&search, &HALVES).unwrap(), 200).unwrap_err();
+    let on_a_store = search
+        .run(&store.scope(ALL).limited(&neokv_search::Memory::of(200), &|| false), None)
+        .unwrap_err();
+    let merged =
+        Search::reply_tags(store.parts(&search, &HALVES).unwrap(), &neokv_search::Memory::of(200))
+            .unwrap_err();
     for error in [on_a_store, merged] {
         assert!(error.to_string().contains("more than 200 bytes"), "{error}");
     }

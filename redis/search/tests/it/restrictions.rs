@@ -64,7 +64,7 @@ fn an_aggregation_takes_only_inkeys() {
     let parse = |line| Search::parse_aggregate(store.index.definition(), &words(line));
     let search = parse("* INKEYS 2 a c LOAD 1 @n FILTER @n>1").unwrap();
     let parts = store.parts(&search, &[ALL]).unwrap();
-    let mut table = search.aggregate(parts, usize::MAX, &|| false).unwrap();
+    let mut table = search.aggregate(parts, &neokv_search::Memory::default(), &|| false).unwrap();
     assert_eq!(show(&table.read(None, Protocol::Resp2)), "[1 [n=3]]");
     assert!(parse("* GEOFILTER at 12.5 41.9 12 km").is_err());
 }

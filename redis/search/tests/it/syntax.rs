@@ -247,7 +247,8 @@ fn a_parsed_query_and_the_sums_of_its_levels_count_as_memory() {
         let mut arguments = vec![Bytes::from(query.to_owned())];
         arguments.extend(words(&format!("PARAMS 2 p {}", "?".repeat(4000))));
         let search = Search::parse(store.index.definition(), &arguments).unwrap();
-        let part = search.run(&store.scope(ALL).limited(1 << 20, &|| false), None);
+        let part = search
+            .run(&store.scope(ALL).limited(&neokv_search::Memory::of(1 << 20), &|| false), None);
         match part {
             Ok(_) => assert!(fits, "{query}"),
             Err(error) => assert!(!fits && error.to_string().contains("more than 1048576 bytes")),

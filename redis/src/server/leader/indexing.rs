@@ -23,9 +23,13 @@ const MIN_COUNTED_BYTES: usize = 1 << 10;
 
 /// Whether these writes may have to [`wait`]. It takes no lock.
 #[inline]
-pub(crate) fn may_wait<'w>(context: &Context, writes: impl Iterator<Item = &'w LogCommand>) -> bool {
+pub(crate) fn may_wait<'w>(
+    context: &Context,
+    writes: impl Iterator<Item = &'w LogCommand>,
+) -> bool {
     context.engine.changed_keys().is_active()
-        && (is_behind(context) || writes.map(LogCommand::weight).sum::<usize>() >= MIN_COUNTED_BYTES)
+        && (is_behind(context)
+            || writes.map(LogCommand::weight).sum::<usize>() >= MIN_COUNTED_BYTES)
 }
 
 fn is_behind(context: &Context) -> bool {

@@ -107,9 +107,8 @@ impl Request {
             }
             Task::Tags(search, words) => {
                 let parts = self.ask(&index, (Kind::Tags, words), &search).await?;
-                let max_bytes =
-                    usize::try_from(self.context.max_reply_bytes()).unwrap_or(usize::MAX);
-                let merge = move || Search::reply_tags(parts, max_bytes).map_err(refusal);
+                let memory = self.memory();
+                let merge = move || Search::reply_tags(parts, &memory).map_err(refusal);
                 neokv_raftstore::spawn_blocking(merge).await.map_err(crashed)?
             }
             Task::Info(former) => self.info(&index, former.as_deref()).await,
@@ -164,8 +163,8 @@ impl Request {
             name: index.name.clone().into(),
             aliases: aliases.into_iter().map(Bytes::from).collect(),
             usage: shared.uses.of(self.owner(), index),
-            cursors: shared.count_cursors(|id| id == (self.namespace, index.lineage)),
-            all_cursors: shared.count_cursors(|(namespace, _)| namespace == self.namespace),
+            cursors: shared.cursors.count(|id| id == (self.namespace, index.lineage)),
+            all_cursors: shared.cursors.count(|(namespace, _)| namespace == self.namespace),
             former,
         };
         Ok(index.definition.info(&facts, &parts, self.protocol))
