@@ -55,7 +55,7 @@ pub(crate) struct State {
     /// By namespace, first slot and end.
     stale: BTreeMap<(u32, u16, u16), Writes>,
     bytes: usize,
-    /// By namespace: the last write that has locked or unlocked a followed key.
+    /// By namespace: the last write that has locked or unlocked a followed key, or deleted a range.
     lock_writes: BTreeMap<u32, u64>,
 }
 
@@ -275,6 +275,9 @@ impl State {
     fn add_stale(&mut self, namespace: u32, slots: SlotRange, write: u64) {
         let new = Writes { first: write, last: write };
         self.stale.entry((namespace, slots.start, slots.end)).or_insert(new).last = write;
+        // A flush has locked its Regions, and not their keys.
+        let last = self.lock_writes.entry(namespace).or_default();
+        *last = write.max(*last);
     }
 }
 

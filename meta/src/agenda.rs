@@ -137,7 +137,7 @@ impl Agenda {
         for proposal in round.proposals {
             let Some(region) = cluster.regions.get(&proposal.region) else { continue };
             let mut deadline = proposal.deadline(region, now);
-            if !cluster.indexed.is_empty() && newcomer(&proposal.steps).is_some() {
+            if cluster.has_indexes && newcomer(&proposal.steps).is_some() {
                 let by_size = Duration::from_secs(region.bytes / BACKFILL_BYTES_PER_SECOND);
                 deadline = deadline.saturating_add(BACKFILL_TIME).saturating_add(by_size);
             }
@@ -157,8 +157,8 @@ fn newcomer(steps: &[Step]) -> Option<u64> {
     })
 }
 
-/// The store whose backfill a step must wait for, because it removes a replica that can serve
-/// searches in favour of one that cannot yet.
+/// The store whose backfill a step must wait for, because it removes a replica in favour of one
+/// that cannot serve searches yet.
 fn awaited_backfill(
     cluster: &Cluster,
     region: &Region,
@@ -166,11 +166,12 @@ fn awaited_backfill(
     step: Step,
     now: Duration,
 ) -> Option<u64> {
-    let Step::Remove { peer: old, .. } = operator.removal_with(step).unwrap_or(step) else {
+    let Step::Remove { .. } = operator.removal_with(step).unwrap_or(step) else {
         return None;
     };
     let new = region.on(newcomer(&operator.steps)?)?;
-    let loses_indexes = cluster.indexed.contains(&old) && !cluster.indexed.contains(&new.id);
+    // Also if the old replica lacks some index: it may have the only complete copy of another.
+    let loses_indexes = cluster.has_indexes && !cluster.indexed.contains(&new.id);
     // A repair matters more than searches, and cannot begin while this operator lasts.
     let needs_repair = region.voters().any(|voter| {
         cluster.failed.contains(&voter.id)

@@ -46,7 +46,9 @@ pub struct Cluster {
     pub failed: BTreeSet<u64>,
     /// Voters that do not catch up. They still vote, so their replacement comes first.
     pub lagging: BTreeSet<u64>,
-    /// Peers whose search indexes need no backfill. Empty if there are no indexes.
+    /// Whether there are search indexes.
+    pub has_indexes: bool,
+    /// Peers whose search indexes need no backfill.
     pub indexed: BTreeSet<u64>,
     /// Pairs of Region and store: the Region's leader has lately failed to reach the store.
     pub avoided: BTreeSet<(u64, u64)>,

@@ -242,6 +242,7 @@ impl Reports {
             busy: records.busy_regions().collect(),
             failed: stopped.chain(self.lag.failed(false)).collect(),
             lagging: self.lag.failed(true).collect(),
+            has_indexes: self.health.values().any(|it| it.has_indexes),
             indexed: self.health.values().flat_map(|it| &it.indexed_peers).copied().collect(),
             avoided: self.lag.avoided(),
             settings,

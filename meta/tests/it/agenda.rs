@@ -367,9 +367,14 @@ fn a_move_keeps_the_old_replica_until_the_new_one_has_its_indexes() {
     for ending in ["the backfill ends", "a voter falls silent", "the time is over"] {
         let mut simulated = Simulated::new();
         let indexed = |peers: Vec<u64>| {
-            Some(neokv_meta::api::Health { indexed_peers: peers, ..Default::default() })
+            Some(neokv_meta::api::Health {
+                has_indexes: true,
+                indexed_peers: peers,
+                ..Default::default()
+            })
         };
-        simulated.reports.set_health(2, indexed(vec![72, 82]));
+        // The old replicas are backfilling one of their indexes too.
+        simulated.reports.set_health(2, indexed(Vec::new()));
         simulated.tick();
         simulated.edit(|draft| stores::wish(draft, 2, stores::Wish::Drain)).unwrap();
         // Longer than a move without indexes may take.

@@ -176,6 +176,8 @@ pub struct Definition {
     /// Changes nothing: a replica may rebuild its index at any time, and cannot tell which keys are
     /// older than the definition.
     pub(crate) skips_initial_scan: bool,
+    /// Whether some of its fields follow SCHEMA ADD.
+    is_altered: bool,
     pub(crate) language: Algorithm,
     /// `None` stands for [`STOP_WORDS`].
     pub(crate) stop_words: Option<BTreeSet<Vec<u8>>>,
@@ -202,6 +204,7 @@ impl Definition {
             score: 1.0,
             score_field: None,
             skips_initial_scan: false,
+            is_altered: false,
             language: Algorithm::English,
             stop_words: None,
             hints: Vec::new(),
@@ -265,7 +268,7 @@ impl Definition {
                 break;
             }
             // `Definition::altered` puts these words before the fields that it adds.
-            words.eat_schema_add();
+            self.is_altered |= words.eat_schema_add();
         }
         Ok(())
     }
@@ -286,7 +289,10 @@ impl Definition {
 
     /// Whether it has an option that a store below format level 9 cannot decode.
     pub fn needs_level_9(&self) -> bool {
-        self.filter.is_some() || self.score_field.is_some() || self.skips_initial_scan
+        self.filter.is_some()
+            || self.score_field.is_some()
+            || self.skips_initial_scan
+            || self.is_altered
     }
 
     /// The type of its keys.

@@ -305,7 +305,10 @@ impl Talk {
                 || matches!(self.store.engine().health(), Health::Full { .. }),
             ..report(Arc::clone(&self.store), Arc::clone(&self.meter), self.routes.load()).await
         };
-        if let Some(health) = &mut request.health {
+        if let Some(health) = &mut request.health
+            && indexer::has_indexes(&self.context)
+        {
+            health.has_indexes = true;
             health.indexed_peers = indexer::indexed_peers(&self.context);
         }
         request

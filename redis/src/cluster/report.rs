@@ -98,6 +98,7 @@ fn health(store: &Store<RedisMachine>, all: &[Arc<Region<RedisMachine>>]) -> Opt
             0
         },
         // The caller knows the indexes.
+        has_indexes: false,
         indexed_peers: Vec::new(),
     })
 }

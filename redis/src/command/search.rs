@@ -144,8 +144,8 @@ fn create(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let definition = Definition::parse(args::rest(args, 2)).map_err(refusal)?;
     if definition.needs_level_9() && cx.host.services().level.get() < INDEX_OPTIONS {
         return Err(CommandError::custom(format!(
-            "ERR FILTER, SCORE_FIELD and SKIPINITIALSCAN need format level {INDEX_OPTIONS}; finish \
-             the upgrade with neoctl meta level"
+            "ERR FILTER, SCORE_FIELD, SKIPINITIALSCAN and SCHEMA ADD need format level \
+             {INDEX_OPTIONS}; finish the upgrade with neoctl meta level"
         )));
     }
     check_paths(&definition)?;

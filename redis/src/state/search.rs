@@ -51,6 +51,8 @@ pub(crate) struct Indexes {
     pub(crate) worked_off: AtomicU64,
     /// The number that `worked_off` must reach for the last writer in line.
     last_ticket: AtomicU64,
+    /// The indexes whose documents are being deleted; see [`Indexes::neglect`].
+    pub(crate) neglected: Mutex<Vec<IndexId>>,
     /// The indexes that have stale slots; `None` while no index is open.
     pub(crate) backfilling: Mutex<Option<Vec<Arc<Index>>>>,
     pub(crate) status: Mutex<Status>,
@@ -78,6 +80,8 @@ pub(crate) struct Indexer {
 pub(crate) struct Turns {
     /// The namespace that had the last turn.
     pub(crate) last_namespace: u32,
+    /// For namespaces with a quota: when they get a turn even without spare run time.
+    pub(crate) due_at: BTreeMap<u32, Instant>,
     /// For parts of the backlog whose next key is in some indexes already: the first that lacks it.
     pub(crate) resume_at: BTreeMap<PartId, IndexId>,
 }
@@ -113,6 +117,22 @@ pub(crate) struct Status {
     pub(crate) is_catching_up: bool,
 }
 
+/// See [`Indexes::neglect`].
+pub(crate) struct Neglect<'a> {
+    indexes: &'a Indexes,
+    index: IndexId,
+}
+
+impl Drop for Neglect<'_> {
+    fn drop(&mut self) {
+        let mut neglected = self.indexes.neglected.lock();
+        // Only one entry, because another client may be dropping the same index.
+        if let Some(at) = neglected.iter().position(|it| *it == self.index) {
+            neglected.swap_remove(at);
+        }
+    }
+}
+
 impl Default for Indexes {
     fn default() -> Indexes {
         Indexes::new(&Shares::default())
@@ -133,6 +153,7 @@ impl Indexes {
             admitted_bytes: AtomicUsize::new(0),
             worked_off: AtomicU64::new(0),
             last_ticket: AtomicU64::new(0),
+            neglected: Mutex::default(),
             backfilling: Mutex::default(),
             status: Mutex::default(),
             throttled: AtomicU64::new(0),
@@ -152,6 +173,12 @@ impl Indexes {
     pub(crate) fn admit(&self, queued: usize, keys: usize) -> bool {
         let add = |before: usize| (!self.is_behind(queued + before)).then_some(before + keys);
         self.admitted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+    }
+
+    /// Until the result is dropped, passes leave an index wholly stale instead of updating it.
+    pub(crate) fn neglect(&self, index: IndexId) -> Neglect<'_> {
+        self.neglected.lock().push(index);
+        Neglect { indexes: self, index }
     }
 
     /// Whether another large write may go on before the next pass.

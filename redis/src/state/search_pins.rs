@@ -25,6 +25,8 @@ pub(crate) struct Pinned {
     pub(crate) view: Arc<View>,
     /// Whether it is known to have each transaction across Regions wholly or not at all.
     pub(crate) is_valid: bool,
+    /// Which attempt of its search has taken it.
+    pub(crate) attempt: u32,
 }
 
 /// Each with the time at which its search ends.
@@ -32,12 +34,18 @@ pub(crate) struct Pinned {
 pub(crate) struct Pins(Mutex<BTreeMap<PinId, (Pinned, Instant)>>);
 
 impl Pins {
+    /// Replaces the state of an earlier attempt. A call of one may arrive late.
     pub(crate) fn keep(&self, id: PinId, pinned: Pinned, until: Instant) {
-        self.0.lock().insert(id, (pinned, until));
+        let mut pins = self.0.lock();
+        if pins.get(&id).is_none_or(|(kept, _)| kept.attempt < pinned.attempt) {
+            pins.insert(id, (pinned, until));
+        }
     }
 
-    pub(crate) fn remove(&self, id: PinId) -> Option<Pinned> {
-        self.0.lock().remove(&id).map(|(pinned, _)| pinned)
+    pub(crate) fn remove(&self, id: PinId, attempt: u32) -> Option<Pinned> {
+        let mut pins = self.0.lock();
+        pins.get(&id).filter(|(kept, _)| kept.attempt == attempt)?;
+        pins.remove(&id).map(|(pinned, _)| pinned)
     }
 
     /// Drops those whose searches have ended. Returns whether any are left.

@@ -111,6 +111,27 @@ fn no_more_keys_await_indexing_than_their_writers_have_in_flight() {
 }
 
 #[test]
+fn a_drop_with_documents_that_is_killed_can_be_repeated() {
+    const DOCUMENTS: i64 = 30_000;
+    let mut server = Server::neokv(&[]).unwrap();
+    let client = &mut server.connect().unwrap();
+    check(client, &[("FT.CREATE i PREFIX 1 d: SCHEMA n NUMERIC", "OK"), ("SET other 1", "OK")]);
+    for page in 0..DOCUMENTS / 1000 {
+        (0..1000).for_each(|it| client.queue(&["HSET", &format!("d:{page}:{it}"), "n", "1"]));
+        client.flush().unwrap();
+        (0..1000).for_each(|_| assert_eq!(show(&client.receive().unwrap()), "1"));
+    }
+    let mut dropper = server.connect().unwrap();
+    dropper.send_lines(&["FT.DROPINDEX i DD"]).unwrap();
+    until("a document is deleted", || number(client, "DBSIZE") <= DOCUMENTS);
+    server.kill().unwrap();
+    server.restart().unwrap();
+    let client = &mut server.connect().unwrap();
+    until("the drop", || !ask(client, "FT.DROPINDEX i DD").starts_with("-TRYAGAIN"));
+    check(client, &[("FT._LIST", "[]"), ("KEYS *", r#"["other"]"#)]);
+}
+
+#[test]
 fn indexing_counts_against_the_quota_of_a_tenant_of_a_cluster() {
     let cluster = Cluster::start(Options::default()).unwrap();
     cluster.wait_until_whole().unwrap();

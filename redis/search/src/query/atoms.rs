@@ -297,7 +297,8 @@ impl Parser<'_> {
 fn check_empty<'f>(mut fields: impl Iterator<Item = &'f Field>) -> Result<()> {
     match fields.any(|field| field.has(Flag::IndexEmpty)) {
         true => Ok(()),
-        false => invalid("only a field with INDEXEMPTY can be searched for an empty string"),
+        // Clients look for the first words.
+        false => invalid("Use `INDEXEMPTY` in field creation to search for an empty string"),
     }
 }
 

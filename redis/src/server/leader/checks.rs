@@ -106,10 +106,11 @@ impl Checks {
         Box::pin(self.load(first, proposals, loaded)).await
     }
 
-    /// Also for the Regions that are led elsewhere: their replicas here index the same keys.
+    /// Also for the Regions that are led elsewhere, if their replicas here index the same keys.
     async fn wait_for_indexer(&self, context: &Context, proposals: &[Proposal<'_>]) {
         let mut writes = Vec::new();
-        for proposal in proposals.iter().filter(|it| !it.is_for_snapshot) {
+        let is_here = |it: &Proposal<'_>| context.store.region(it.leader.descriptor().id).is_some();
+        for proposal in proposals.iter().filter(|it| !it.is_for_snapshot && is_here(it)) {
             let namespace = proposal.terms.origin.namespace;
             writes.extend(proposal.commands.iter().map(|command| (namespace, command)));
         }

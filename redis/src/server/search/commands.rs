@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::alteration;
 use super::coordinator::collect;
-use super::documents::Documents;
+use super::documents;
 use super::part;
 use crate::catalog::aliases;
 use crate::catalog::indexes::{self, Job, Listed, Task, refusal};
@@ -36,12 +36,6 @@ const CATALOG_INTERVAL: Duration = Duration::from_millis(50);
 
 fn crashed(_: tokio::task::JoinError) -> CommandError {
     CommandError::custom("ERR internal error; see the log")
-}
-
-fn left_over(error: CommandError) -> CommandError {
-    CommandError::custom(format!(
-        "ERR the index was dropped, but some documents remain; create and drop it again: {error}"
-    ))
 }
 
 /// One command on one index.
@@ -114,16 +108,10 @@ impl Request {
             Task::Info(former) => self.info(&index, former.as_deref()).await,
             Task::Alter(words) => alteration::start(&self.context, self.actor, index, words).await,
             Task::DropWithKeys => {
-                let mut documents =
-                    Documents::list(&self.context, (self.namespace, index.number)).await?;
+                documents::delete_all(&self.context, (self.namespace, index.number)).await?;
                 let owner = self.actor.namespace.unwrap_or_default();
                 let edit = move |it: &mut _| indexes::remove(it, owner, &index).map(|()| Reply::Ok);
-                // In a task of its own, so that no document stays if the client leaves.
-                let dropping = tokio::spawn(async move {
-                    let reply = catalog::audited(&*self.context, self.actor, edit).await?;
-                    documents.delete().await.map_err(left_over).map(|()| reply)
-                });
-                dropping.await.map_err(crashed)?
+                Ok(catalog::audited(&*self.context, self.actor, edit).await?)
             }
         }
     }

@@ -45,6 +45,8 @@ struct Attempts<'a> {
     failed: BTreeSet<u64>,
     /// When the search began. Its locks keep this age, so that it wins in the end.
     age_us: u64,
+    /// The pin of the last attempt that took one.
+    last_pin: Option<SearchPin>,
     /// Whether the last attempt has met a transaction.
     needs_locks: bool,
     /// Whether an attempt has failed for another reason, which may have been a deadline.
@@ -95,6 +97,7 @@ impl<'a> Attempts<'a> {
             end,
             failed: BTreeSet::new(),
             age_us: crate::process::clock::now_us(),
+            last_pin: None,
             needs_locks: false,
             needs_settling: false,
         }
@@ -144,11 +147,13 @@ impl<'a> Attempts<'a> {
         let context = self.context;
         let pin = SearchPin {
             coordinator: context.store.id(),
-            number: context.evaluator.next_id(),
+            number: self.last_pin.map_or_else(|| context.evaluator.next_id(), |it| it.number),
+            attempt: self.last_pin.map_or(0, |it| it.attempt.saturating_add(1)),
             takes: false,
             is_locked: std::mem::take(&mut self.needs_locks),
             settles: self.needs_settling,
         };
+        self.last_pin = Some(pin);
         let take = SearchPin { takes: true, ..pin };
         let request = SearchPart { pin: Some(take), words: Vec::new(), ..self.request.clone() };
         if !pin.is_locked {

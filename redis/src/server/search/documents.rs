@@ -1,8 +1,8 @@
 //! Deleting the documents of an index, for FT.DROPINDEX with DD.
 //!
 //! Taking a document out of an index costs several times more than deleting its key. So the keys
-//! are listed first, and deleted once the index is dropped. Only those that do not fit into memory
-//! go before that.
+//! are listed first, and this store does not update the index while they are deleted. It marks all
+//! slots stale instead: after an error or a crash, a backfill finds the documents that are left.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,6 @@ use crate::error::CommandError;
 use crate::machine::LogCommand;
 use crate::peers::rpc::SearchPart;
 use crate::peers::rpc::search_part::Kind;
-use crate::process::budget::Reservation;
 use crate::server::Context;
 use crate::server::leader::unattended::Unattended;
 use crate::server::remote::Origin;
@@ -30,70 +29,59 @@ use crate::state::search::IndexId;
 /// The memory that listed keys may take.
 const MAX_LISTED_BYTES: usize = 256 << 20;
 
-/// The keys of an index that are still to be deleted.
-pub(super) struct Documents {
-    context: Arc<Context>,
-    /// The stored namespace.
-    namespace: u32,
-    keys: Vec<Bytes>,
-    memory: Reservation,
+/// Deletes them all. After an error the index has the others.
+pub(super) async fn delete_all(context: &Arc<Context>, index: IndexId) -> Result<(), CommandError> {
+    let (namespace, _) = index;
+    let mut memory =
+        context.clients.budget.reservation(context.services.databases.owner(namespace));
+    let mut keys = Vec::new();
+    let mut bytes = 0;
+    let mut after = None;
+    loop {
+        let page = page(context, index, after).await?;
+        let is_last = page.len() < KEYS_PER_PAGE;
+        after = page.last().cloned();
+        bytes += page.iter().map(|key| 2 * size_of::<Bytes>() + key.len()).sum::<usize>();
+        keys.extend(page);
+        if is_last {
+            break;
+        }
+        // The index must list the later keys, so it stays current while these go.
+        if bytes > MAX_LISTED_BYTES || memory.try_resize(bytes).is_err() {
+            delete(context, namespace, std::mem::take(&mut keys)).await?;
+            bytes = 0;
+        }
+    }
+    let _neglect = context.services.state().indexes.neglect(index);
+    delete(context, namespace, keys).await
 }
 
-impl Documents {
-    /// Lists them, and deletes those that do not fit. After an error the index has the others.
-    pub(super) async fn list(
-        context: &Arc<Context>,
-        index: IndexId,
-    ) -> Result<Documents, CommandError> {
-        let (namespace, _) = index;
-        let owner = context.services.databases.owner(namespace);
-        let memory = context.clients.budget.reservation(owner);
-        let mut listed =
-            Documents { context: Arc::clone(context), namespace, keys: vec![], memory };
-        let mut bytes = 0;
-        let mut after = None;
-        loop {
-            let page = page(context, index, after).await?;
-            let is_last = page.len() < KEYS_PER_PAGE;
-            after = page.last().cloned();
-            bytes += page.iter().map(|key| 2 * size_of::<Bytes>() + key.len()).sum::<usize>();
-            listed.keys.extend(page);
-            if is_last {
-                return Ok(listed);
-            }
-            if bytes > MAX_LISTED_BYTES || listed.memory.try_resize(bytes).is_err() {
-                listed.delete().await?;
-                bytes = 0;
+async fn delete(
+    context: &Arc<Context>,
+    namespace: u32,
+    keys: Vec<Bytes>,
+) -> Result<(), CommandError> {
+    for page in keys.chunks(KEYS_PER_PAGE) {
+        for reply in join_all(page.iter().map(|key| delete_key(context, namespace, key))).await {
+            if let Reply::Error(text) = reply {
+                return Err(CommandError::Custom(text));
             }
         }
     }
+    Ok(())
+}
 
-    /// Deletes the listed keys.
-    pub(super) async fn delete(&mut self) -> Result<(), CommandError> {
-        let keys = std::mem::take(&mut self.keys);
-        for page in keys.chunks(KEYS_PER_PAGE) {
-            for reply in join_all(page.iter().map(|key| self.delete_key(key))).await {
-                if let Reply::Error(text) = reply {
-                    return Err(CommandError::Custom(text));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    async fn delete_key(&self, key: &Bytes) -> Reply {
-        let namespace = self.namespace;
-        let args = vec!["del".into(), key.clone()];
-        let Some(command) = table::find_logged(&args) else { return CommandError::Syntax.reply() };
-        let write = Unattended {
-            context: &self.context,
-            origin: Origin::direct(namespace, Protocol::Resp2),
-            slot: slot_of(key),
-            command: LogCommand::Client { namespace, command, args },
-            is_essential: false,
-        };
-        write.run().await
-    }
+async fn delete_key(context: &Arc<Context>, namespace: u32, key: &Bytes) -> Reply {
+    let args = vec!["del".into(), key.clone()];
+    let Some(command) = table::find_logged(&args) else { return CommandError::Syntax.reply() };
+    let write = Unattended {
+        context,
+        origin: Origin::direct(namespace, Protocol::Resp2),
+        slot: slot_of(key),
+        command: LogCommand::Client { namespace, command, args },
+        is_essential: false,
+    };
+    write.run().await
 }
 
 /// The first keys of an index, or those `after` one, in order.

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::pass::{Pass, is_behind};
 use super::source::{IndexRows, storage};
+use crate::catalog::indexes;
 use crate::server::Context;
 use crate::state::search::{IndexId, IndexMap, Indexer, MIN_QUEUE_LIMIT, Open, Status, View};
 
@@ -38,10 +39,14 @@ pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) 
     let shared = &context.services.state().indexes;
     let pins = &context.services.state().search_pins;
     let mut has_failed = false;
+    let mut admitted_at = Instant::now();
     loop {
         // An embedded store may have no catalog.
         let is_known = context.schema.catalog().known().is_some();
+        let began = Instant::now();
         let passed = if is_known { view(&context, None).await.map(drop) } else { Ok(()) };
+        // The time of a pass does not count: it has let writers go on by itself.
+        admitted_at += began.elapsed();
         if let Err(error) = &passed
             && !has_failed
         {
@@ -64,8 +69,12 @@ pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) 
             biased;
             _ = stop.changed() => return pins.clear(),
             () = shared.wake.notified(), if !has_failed => {}
-            // Writes that have changed nothing cause no pass.
-            () = sleep(pause) => shared.admit_more(),
+            () = sleep(pause) => {}
+        }
+        // Writes that have changed nothing cause no pass.
+        if admitted_at.elapsed() >= INTERVAL {
+            admitted_at = Instant::now();
+            shared.admit_more();
         }
     }
 }
@@ -128,7 +137,13 @@ fn pass(context: &Context, indexer: &mut Indexer, searched: Option<IndexId>) -> 
     let earlier = engine.changed_keys().backlog();
     let (began, keys, rows) = (Instant::now(), FrozenEngine::new(engine), IndexRows(engine));
     let changes = engine.changes_in(keys.snapshot());
-    let work = Pass { context, keys: keys.snapshot(), batch: Batch::new(&rows), written: 0.into() };
+    let work = Pass {
+        context,
+        keys: keys.snapshot(),
+        batch: Batch::new(&rows),
+        neglected: shared.neglected.lock().clone(),
+        written: 0.into(),
+    };
     simulation::stall(Place::Indexing);
     let indexed = work.update(&mut open.indexes, &changes)?;
     // Before the stale slots leave the queue, so that `indexed_peers` finds them in one place.
@@ -190,6 +205,12 @@ fn note_backfills(context: &Context, indexes: &IndexMap) {
     *context.services.state().indexes.backfilling.lock() = backfilling;
 }
 
+/// Whether the catalog has indexes, and every store reports its [`indexed_peers`].
+pub(crate) fn has_indexes(context: &Context) -> bool {
+    let catalog = context.schema.catalog().current();
+    context.level() >= SEARCH_PINS && indexes::all(&catalog).next().is_some()
+}
+
 /// The replicas of this store that could serve any search now. None if there are no indexes.
 pub(crate) fn indexed_peers(context: &Context) -> Vec<u64> {
     // In this order: a snapshot queues its slots before its Region has them, and a pass takes them
@@ -197,7 +218,7 @@ pub(crate) fn indexed_peers(context: &Context) -> Vec<u64> {
     let regions = context.store.regions().into_iter();
     let replicas = Vec::from_iter(regions.map(|it| (it.peer(), it.descriptor().slots)));
     let queue = context.engine.changed_keys();
-    if queue.has_stale_slots() || queue.has_backlog() || context.level() < SEARCH_PINS {
+    if queue.has_stale_slots() || queue.has_backlog() {
         return Vec::new();
     }
     let backfilling = context.services.state().indexes.backfilling.lock().clone();

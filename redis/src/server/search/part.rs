@@ -183,7 +183,7 @@ async fn search_pin(
     let pins = &context.services.state().search_pins;
     let id = (pin.coordinator, pin.number);
     let lost = || Failure::NotNow("a store has restarted, or its time is over".into());
-    let mut state = pins.remove(id).ok_or_else(lost)?;
+    let mut state = pins.remove(id, pin.attempt).ok_or_else(lost)?;
     if !state.is_valid {
         validate(context, request, &state).await?;
         state.is_valid = true;
@@ -213,7 +213,8 @@ async fn current_state(context: &Arc<Context>, request: &SearchPart) -> Result<P
     // As for any read, no key is alive that had expired for a write in the view.
     let times = regions.iter().map(|(region, point)| region.read_latest(point, |_, now_ms| now_ms));
     let times_ms = times.collect::<Result<Vec<u64>, _>>()?;
-    Ok(Pinned { regions, times_ms, view, is_valid: false })
+    let attempt = request.pin.map_or(0, |pin| pin.attempt);
+    Ok(Pinned { regions, times_ms, view, is_valid: false, attempt })
 }
 
 /// Something has expired that a write in flight may have extended. Under steady writes that could
@@ -243,7 +244,9 @@ async fn validate(context: &Context, request: &SearchPart, state: &Pinned) -> Re
     };
     let has_locks = state.regions.iter().any(|(_, point)| {
         let is_searched = |namespace| namespace == request.namespace;
-        waits::locked_keys(context, point.descriptor.slots, is_searched).iter().any(is_followed)
+        let slots = point.descriptor.slots;
+        waits::locked_keys(context, slots, is_searched).iter().any(is_followed)
+            || waits::is_locked_by_flush(context, slots.start, request.namespace)
     });
     // Second, because an unlock is noted here before its lock disappears.
     let pinned_write = state.view.keys.snapshot().last_write();

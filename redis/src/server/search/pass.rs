@@ -32,6 +32,10 @@ const MAX_SHARED_TIME: Duration = Duration::from_secs(1);
 const TURN_TIME: Duration = Duration::from_millis(50);
 const TURN_STEPS: u32 = 8192;
 
+/// A namespace whose commands use up its quota still catches up for this part of the time. That is
+/// half of the smallest quota, so that the indexer alone never throttles it for good.
+const LEAST_SHARE_DIVISOR: u32 = 20;
+
 /// The backlog may name a key many times. An index gives it up for a backfill once it has this many
 /// names, and a few more for each document.
 const MAX_BACKLOG: u64 = 1 << 20;
@@ -44,6 +48,8 @@ pub(super) struct Pass<'a> {
     pub(super) context: &'a Context,
     pub(super) keys: &'a Snapshot<'a>,
     pub(super) batch: Batch<'a>,
+    /// The indexes that it leaves wholly stale.
+    pub(super) neglected: Vec<IndexId>,
     /// The bytes of index rows that it has written.
     pub(super) written: Cell<usize>,
 }
@@ -67,6 +73,11 @@ impl Pass<'_> {
         for (namespace, slots) in &changes.stale {
             for (_, index) in Arc::make_mut(indexes).range_mut(of_namespace(*namespace)) {
                 Arc::make_mut(index).mark_stale(slots.start..slots.end, &self.batch);
+            }
+        }
+        for id in &self.neglected {
+            if let Some(index) = Arc::make_mut(indexes).get_mut(id) {
+                Arc::make_mut(index).mark_stale(0..SLOTS, &self.batch);
             }
         }
         let keys = changes.keys.iter().map(|row| UserKey::decode_metadata(row));
@@ -148,7 +159,8 @@ impl Pass<'_> {
     ) -> Result<Option<IndexId>> {
         let UserKey { namespace, key, .. } = key;
         let own = Arc::make_mut(indexes).range_mut(first..=(*namespace, u64::MAX));
-        let covering = own.filter(|(_, index)| index.definition().covers(key));
+        let kept = own.filter(|(id, _)| !self.neglected.contains(id));
+        let covering = kept.filter(|(_, index)| index.definition().covers(key));
         for (done, (id, index)) in covering.enumerate() {
             if done > 0 && must_stop() {
                 return Ok(Some(*id));
@@ -205,9 +217,15 @@ impl Pass<'_> {
         turns: &mut Turns,
     ) -> Result<bool> {
         let tenants = self.context.services.tenants();
-        let has_time = |namespace| tenants.quota(namespace).is_none_or(|it| it.has_spare_time());
+        let began = Instant::now();
+        turns.due_at.retain(|_, due_at| *due_at > began);
+        let has_time = |namespace| {
+            !turns.due_at.contains_key(&namespace)
+                || tenants.quota(namespace).is_none_or(|it| it.has_spare_time())
+        };
         let wanted = indexes.values().filter(|it| searched.is_none_or(|id| it.id() == id));
-        let behind = wanted.filter(|index| is_behind(index, backlog) && has_time(index.id().0));
+        let kept = wanted.filter(|index| !self.neglected.contains(&index.id()));
+        let behind = kept.filter(|index| is_behind(index, backlog) && has_time(index.id().0));
         // By namespace, so that many indexes get no more time than one. A backlog comes before a
         // backfill, because writers wait for it.
         let next = behind.min_by_key(|index| {
@@ -221,7 +239,7 @@ impl Pass<'_> {
         turns.last_namespace = id.0;
 
         let most = if simulation::chooses(Place::SmallBudget) { 2 } else { TURN_STEPS };
-        let until = Instant::now() + TURN_TIME;
+        let until = began + TURN_TIME;
         let steps = Cell::new(0);
         let should_pause = || {
             steps.update(|steps| steps + 1);
@@ -233,6 +251,9 @@ impl Pass<'_> {
             let _meter = tenants.meter(id.0);
             self.check(id, index.backfill(&self.documents(id.0), &self.batch, &should_pause))?;
             self.write()?;
+        }
+        if tenants.quota(id.0).is_some() {
+            turns.due_at.insert(id.0, began + began.elapsed() * LEAST_SHARE_DIVISOR);
         }
         Ok(true)
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use neokv_raftstore::ProposeError;
+use neokv_raftstore::{Caller, ProposeError};
 use neokv_resp::{Protocol, Reply};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -26,6 +26,7 @@ use crate::server::driver::RouteWait;
 use crate::server::leader::indexing;
 use crate::server::remote::Origin;
 use crate::server::routing::destination::Destination;
+use crate::server::routing::refusals::abandoned;
 use crate::server::routing::{NoRoute, changing, write_refused};
 
 /// After this many conflicts, a read locks its keys.
@@ -57,7 +58,12 @@ pub(crate) async fn run(
     if indexing::may_wait(context, group.requests.commands.iter()) {
         let writes = group.requests.commands.iter().filter(|command| !is_read_only(command));
         let writes = Vec::from_iter(writes.map(|command| (group.origin.namespace, command)));
+        let asked = Instant::now();
         Box::pin(link.while_open(indexing::wait(context, &writes, None))).await?;
+        // After so long, a client that has left may have sent its writes again elsewhere.
+        if asked.elapsed() >= Caller::GRACE && link.has_given_up() {
+            return Ok(Err(NoRoute::Refused(abandoned())));
+        }
     }
     let began = Instant::now();
     let blocks = matches!(

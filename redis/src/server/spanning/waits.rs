@@ -172,6 +172,12 @@ async fn before_flush(context: &Context, slots: SlotRange, namespace: u32) -> Wa
     Ok(claims)
 }
 
+/// Whether a flush of a stored namespace has locked the Region of a slot.
+pub(crate) fn is_locked_by_flush(context: &Context, slot: u16, namespace: u32) -> bool {
+    let locks = region_locks(context, slot, namespace);
+    locks.iter().any(|key| holder(context, key).is_some_and(|it| it.is_flush()))
+}
+
 /// Whether a flush waits for the lock of a key.
 pub(super) fn holds_up_flush(context: &Context, key: &[u8]) -> bool {
     let Ok((slot, namespace)) = decode_metadata_prefix(key) else { return false };
