@@ -6,8 +6,8 @@
 //! | --- | --- |
 //! | [`feed`] | what the readers of the change journal share |
 //! | [`gate`], [`refusals`], [`relays`] | SWAPDB's gate; refusals across Regions; waits on other stores |
-//! | [`search_pins`] | the states that searches keep between their rounds |
 //! | [`search_cursors`], [`search`] | the cursors of aggregations; this store's search indexes |
+//! | [`search_pins`] | the states that searches keep between their rounds |
 //! | [`shared`] | the one private struct that holds these, and all new state |
 //! | [`admin`] | the slow log, pauses, and the request to stop |
 //! | [`stats`], [`facts`] | counters, and what INFO tells |

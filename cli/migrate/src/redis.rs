@@ -266,6 +266,11 @@ pub fn in_words(reply: &Value) -> String {
     }
 }
 
+/// The elements of a reply; none unless it is an array.
+pub(crate) fn items(reply: &Value) -> &[Value] {
+    if let Value::Array(items) = reply { items } else { &[] }
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -2,8 +2,9 @@
 
 use neokv_resp::client::Value;
 
-use super::sides::{Difference, Request, Rules, Side, Sides, bytes, horizon_ms, items, unsigned};
+use super::sides::{Difference, Request, Rules, Side, Sides, bytes, horizon_ms, unsigned};
 use crate::live::scan_page;
+use crate::redis::items;
 
 const PAGE_BYTES: u64 = 1 << 20;
 const MAX_PAGE_ELEMENTS: u64 = 2048;

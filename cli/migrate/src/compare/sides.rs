@@ -146,10 +146,6 @@ pub(crate) fn unsigned(reply: &Value) -> Option<u64> {
     u64::try_from(*number).ok()
 }
 
-pub(crate) fn items(reply: &Value) -> &[Value] {
-    if let Value::Array(items) = reply { items } else { &[] }
-}
-
 pub(crate) fn bytes(reply: &Value) -> Option<&[u8]> {
     if let Value::Bulk(bytes) = reply { Some(bytes) } else { None }
 }

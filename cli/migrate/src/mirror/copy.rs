@@ -16,9 +16,10 @@ use super::halt::{Halt, Result};
 use super::origin::Elements;
 use super::record::Record;
 use super::sink::{Idle, Retry as _, Target, WORD_BYTES, Write};
-use crate::compare::sides::{bytes, items};
+use crate::compare::sides::bytes;
 use crate::error::MigrateError;
 use crate::redis;
+use crate::redis::items;
 
 const BATCH_BYTES: usize = 1 << 20;
 const COMMAND_BYTES: usize = 128 << 10;

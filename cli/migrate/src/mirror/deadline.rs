@@ -12,7 +12,8 @@ use neokv_encoding::slot::slot_of;
 use super::expiring::Expiring;
 use super::halt::Result;
 use super::nodes::{Nodes, Request};
-use crate::compare::sides::{bytes, items, unsigned};
+use crate::compare::sides::{bytes, unsigned};
+use crate::redis::items;
 
 /// It has room for deadlines until 2109, and ends below Redis's limit for fields, which is 2^46.
 const WINDOW: Range<u64> = 1 << 44..(1 << 44) + (1 << 42);

@@ -15,9 +15,9 @@ use super::origin::{Cut, Origin, Scope, each_key};
 use super::probe::{self, Probe};
 use super::record::{MARKER, Phase, Record};
 use super::sink::{Flush, Idle, Retry, Target, Write};
-use crate::compare::sides::items;
 use crate::error::MigrateError;
 use crate::now_ms;
+use crate::redis::items;
 use crate::search::{self, Index};
 
 /// A unit is held back until it is whole, or has this weight.

@@ -8,12 +8,12 @@ use neokv_encoding::slot::slot_of;
 use neokv_resp::client::{Value, encode_command};
 
 use super::halt::{Halt, Result, failed};
-use crate::compare::sides::items;
 use crate::fence;
 use crate::follow::KEY_PREFIX;
 use crate::listing::{SCAN_COUNT, databases_in};
 use crate::live::{Live, scan_page};
 use crate::redis::Connection;
+use crate::redis::items;
 use crate::slot_map::SlotMap;
 
 /// The codes of errors that a failover, a restart or a moving slot causes.

@@ -2,9 +2,9 @@
 
 use neokv_resp::client::Value;
 
-use crate::compare::sides::items;
 use crate::error::{ErrorKind, MigrateError};
 use crate::redis::Connection;
+use crate::redis::items;
 
 /// A setting that changes what clients see.
 struct Setting {

@@ -17,7 +17,7 @@ use neokv_resp::client::Value;
 
 use super::Index;
 use super::schema::{FLAGS, Field, Kind, Schema, Vector, text};
-use crate::compare::sides::items;
+use crate::redis::items;
 
 /// The entries of `index_definition` that are an option with one argument.
 const OPTIONS: [(&str, &str); 4] = [

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use neokv_resp::client::Value;
 
 use super::{Index, Product, info};
-use crate::compare::sides::items;
 use crate::error::{ErrorKind, MigrateError};
 use crate::redis::Connection;
+use crate::redis::items;
 use crate::sender::Sender;
 
 /// The codes of errors that say nothing about an index, but about the server or the user.
