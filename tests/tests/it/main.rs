@@ -113,6 +113,7 @@ mod search_documents;
 mod search_life;
 #[cfg(test)]
 mod search_limits;
+#[cfg(test)]
 mod search_load;
 #[cfg(test)]
 mod secret_rotation;
