@@ -118,8 +118,7 @@ fn commands_before_the_end_of_a_stream_are_answered() {
 fn a_client_that_does_not_wait_for_replies_keeps_its_writes_behind_a_slow_script() {
     let server = Server::neokv(&[]).unwrap();
     let mut slow = server.connect().unwrap();
-    let script = "local stop = os.clock() + 1.5 repeat until os.clock() > stop return 1";
-    slow.send(&["EVAL", script, "1", "k"]).unwrap();
+    slow.send(&["EVAL", "while true do end", "1", "k"]).unwrap();
     std::thread::sleep(Duration::from_millis(100));
     let mut silent = socket(server.port());
     silent.write_all(b"CLIENT REPLY OFF\r\nSET silent 1\r\nSET silent 2\r\n").unwrap();
@@ -129,7 +128,12 @@ fn a_client_that_does_not_wait_for_replies_keeps_its_writes_behind_a_slow_script
     // Without replies, even a late close is no timeout.
     std::thread::sleep(Duration::from_millis(300));
     drop(silent);
-    assert_eq!(slow.receive().unwrap(), Value::Integer(1));
+    // By the wall clock. On a busy machine, a script that counts its CPU time would outlast the
+    // write timeout, at which any write is refused.
+    std::thread::sleep(Duration::from_millis(1100));
+    let mut killer = server.connect().unwrap();
+    until("the script is killed", || ask(&mut killer, "SCRIPT KILL") == "OK");
+    assert!(slow.receive().unwrap().is_error());
     until("both clients' writes", || ask(&mut slow, "MGET silent hasty") == r#"["2" "2"]"#);
 }
 
