@@ -27,7 +27,7 @@ pub const SEARCH_BUGS: &[Bug] = &[
             INDEXER,
             "engine.changes_in(keys.snapshot())",
             "{ let changes = engine.changes_in(keys.snapshot());
-               engine.forget_changes(keys.snapshot()).map_err(storage)?;
+               drop(engine.forget_changes(keys.snapshot()));
                changes }",
         ]],
     },

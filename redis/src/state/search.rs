@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use neokv_encoding::catalog::Catalog;
+use neokv_encoding::key::UserKey;
+use neokv_encoding::search::Queue;
 use neokv_engine::FrozenEngine;
 use neokv_engine::backlog::{Backlog, PartId};
 use neokv_search::{Cache, Index, Memory};
@@ -34,6 +36,8 @@ pub(crate) type IndexMap = Arc<BTreeMap<IndexId, Arc<Index>>>;
 pub(crate) struct Indexes {
     /// Held during a pass.
     pub(crate) indexer: Arc<tokio::sync::Mutex<Indexer>>,
+    /// What the running pass has begun with.
+    pub(crate) before_pass: Mutex<Weak<View>>,
     pub(crate) cache: Arc<Cache>,
     pub(crate) recent: Recent,
     pub(crate) uses: Uses,
@@ -94,13 +98,30 @@ pub(crate) struct Open {
     pub(crate) order: u64,
 }
 
-/// Keys, and indexes that describe exactly them, apart from stale slots and the backlog.
+/// Keys, and indexes that describe exactly them, apart from stale slots and what still waits.
+#[derive(Clone)]
 pub(crate) struct View {
-    pub(crate) keys: FrozenEngine,
-    /// A later state with the index rows, if a pass has written any.
-    pub(crate) rows: Option<FrozenEngine>,
+    pub(crate) keys: Arc<FrozenEngine>,
+    /// The state with the index rows. It is a later one if a pass has written any.
+    pub(crate) rows: Arc<FrozenEngine>,
     pub(crate) indexes: IndexMap,
     pub(crate) backlog: Backlog,
+    /// Empty, except in the view from before a pass.
+    pub(crate) queue: Queue,
+}
+
+impl View {
+    /// The keys that an index still lacks, outside its stale slots. A queued range counts as one.
+    pub(crate) fn waiting_for(&self, index: &Index) -> u64 {
+        let namespace = index.id().0;
+        let definition = index.definition();
+        let parts = self.backlog.parts_under(namespace, definition.prefixes());
+        let put_off: usize = parts.map(|(_, keys)| keys).sum();
+        let keys = self.queue.keys.iter().filter_map(|row| UserKey::decode_metadata(row).ok());
+        let keys = keys.filter(|it| it.namespace == namespace && definition.covers(&it.key));
+        let ranges = self.queue.stale.iter().filter(|(owner, _)| *owner == namespace);
+        (put_off + keys.count() + ranges.count()) as u64
+    }
 }
 
 /// How the indexes of this store stood after the last pass.
@@ -143,6 +164,7 @@ impl Indexes {
     pub(crate) fn new(shares: &Shares) -> Indexes {
         Indexes {
             indexer: Arc::default(),
+            before_pass: Mutex::default(),
             cache: Cache::new(shares.graphs),
             recent: Recent::default(),
             uses: Uses::default(),
@@ -228,5 +250,25 @@ impl Indexes {
         let mut reservation = self.budget.reservation(owner);
         let reserve = move |bytes| reservation.try_resize(bytes).is_ok();
         Memory::new(max_bytes.min(attainable), reserve)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_searches_of_a_tenant_leave_half_of_the_budget_to_the_others() {
+        const STEP: usize = 64 << 10;
+        let shares = Shares { searches: 64 * STEP, ..Shares::default() };
+        let indexes = Indexes::new(&shares);
+        let search = |owner| {
+            let mut held = indexes.memory(owner, u64::MAX).empty();
+            held.grow(STEP).ok().map(|()| held)
+        };
+        let held = [7, 8, 0].map(|owner| Vec::from_iter(std::iter::from_fn(|| search(owner))));
+        assert_eq!(held.each_ref().map(Vec::len), [32, 16, 16]);
+        drop(held);
+        assert!(search(7).is_some());
     }
 }

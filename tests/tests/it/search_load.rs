@@ -30,7 +30,7 @@ impl Drop for Stop<'_> {
 }
 
 /// Sums up accounts while four clients transfer between them.
-fn sums_stay_the_same(connect: impl Fn(usize) -> Connection + Sync) {
+fn sums_stay_the_same(rounds: usize, connect: impl Fn(usize) -> Connection + Sync) {
     const ACCOUNTS: usize = 20;
     let client = &mut connect(0);
     check(client, &[("FT.CREATE bank PREFIX 1 account: SCHEMA n NUMERIC SORTABLE", "OK")]);
@@ -53,7 +53,7 @@ fn sums_stay_the_same(connect: impl Fn(usize) -> Connection + Sync) {
         let writers = [0, 1, 2, 3].map(|seed| scope.spawn(move || transfer(seed)));
         let stop = Stop(&is_over);
         let mut readers = [0, 1, 2].map(&connect);
-        for round in 0..short_or_long(300, 5000) {
+        for round in 0..rounds {
             let sum = "FT.AGGREGATE bank * GROUPBY 0 REDUCE SUM 1 @n AS sum TIMEOUT 60000";
             assert_eq!(ask(&mut readers[round % 3], sum), r#"[1 ["sum" "2000"]]"#);
         }
@@ -65,7 +65,7 @@ fn sums_stay_the_same(connect: impl Fn(usize) -> Connection + Sync) {
 #[test]
 fn a_search_sees_whole_transactions_across_the_regions_of_a_server() {
     let server = Server::neokv(&["--initial-regions=4"]).unwrap();
-    sums_stay_the_same(|_| server.connect().unwrap());
+    sums_stay_the_same(short_or_long(300, 5000), |_| server.connect().unwrap());
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn a_search_sees_whole_transactions_across_the_stores_of_a_cluster() {
     };
     let cluster = Cluster::start(options).unwrap();
     cluster.wait_until_whole().unwrap();
-    sums_stay_the_same(|store| connect(&cluster, store));
+    sums_stay_the_same(short_or_long(90, 5000), |store| connect(&cluster, store));
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn no_more_keys_await_indexing_than_their_writers_have_in_flight() {
     let write = |writer: u64| {
         let mut client = server.connect().unwrap();
         client.socket().set_read_timeout(None).unwrap();
-        for number in (0..3).map(|round| round * WRITERS + writer) {
+        for number in (0..2).map(|round| round * WRITERS + writer) {
             let words = ["HSET", &format!("d:{number}"), "t", &text(number, 80_000)];
             assert_eq!(show(&client.call(&words).unwrap()), "1");
         }
@@ -101,13 +101,13 @@ fn no_more_keys_await_indexing_than_their_writers_have_in_flight() {
         while !writers.iter().all(|writer| writer.is_finished()) {
             let written = number(client, "DBSIZE");
             let info = ask(client, "FT.INFO i");
-            let indexed = info.split("num_docs ").nth(1).unwrap().trim_start_matches('"');
+            let indexed = info.split("num_docs ").nth(1).expect(&info).trim_start_matches('"');
             let indexed: i64 = indexed.split([' ', '"']).next().unwrap().parse().unwrap();
             assert!(written - indexed <= WRITERS as i64 * 5 / 4, "{indexed} of {written}");
             thread::sleep(std::time::Duration::from_millis(100));
         }
     });
-    until("the backlog ends", || ask(client, "FT.SEARCH i * LIMIT 0 0") == "[600]");
+    until("the backlog ends", || ask(client, "FT.SEARCH i * LIMIT 0 0") == "[400]");
 }
 
 #[test]

@@ -4,13 +4,15 @@
 //! keys off the queue. Afterwards the indexes describe exactly that snapshot, outside their stale
 //! slots and the backlog. A search that finds keys queued runs a pass itself.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use neokv_encoding::level::SEARCH_PINS;
+use neokv_encoding::search::Queue;
 use neokv_encoding::slot::SLOTS;
 use neokv_engine::FrozenEngine;
+use neokv_engine::backlog::Backlog;
 use neokv_engine::simulation::{self, Place};
 use neokv_search::{Batch, Error, Index, Result};
 use tokio::sync::watch;
@@ -82,35 +84,15 @@ pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) 
 /// A state of this store that has every write so far. If the `searched` index is behind, the pass
 /// gives that one a turn; without one, any.
 pub(super) async fn view(context: &Arc<Context>, searched: Option<IndexId>) -> Result<Arc<View>> {
-    let (engine, shared) = (&context.engine, &context.services.state().indexes);
-    let needed = engine.last_write();
-    let mut indexer = Arc::clone(&shared.indexer).lock_owned().await;
-    let backlog = engine.changed_keys().backlog();
-    let has_work = |open: &Open| match searched {
-        Some(id) => open.indexes.get(&id).is_some_and(|index| is_behind(index, &backlog)),
-        None => !backlog.is_empty() || open.indexes.values().any(|it| is_behind(it, &backlog)),
-    };
-    if let Some(open) = indexer.open.as_ref().filter(|it| it.is_current(context) && !has_work(it)) {
-        // Another search may have done the work while this one waited.
-        if let Some(last) =
-            indexer.last.upgrade().filter(|it| it.keys.snapshot().last_write() >= needed)
-        {
-            return Ok(last);
-        }
-        // In this order: the queue has whatever the snapshot has and the indexes lack.
-        let (began, keys) = (Instant::now(), FrozenEngine::new(engine));
-        if engine.changed_keys().is_empty() {
-            let (indexes, backlog) = (Arc::clone(&open.indexes), engine.changed_keys().backlog());
-            if backlog.is_empty() {
-                shared.status.lock().current_at = Some(began);
-            }
-            return Ok(Arc::new(View { keys, rows: None, indexes, backlog }));
-        }
+    let needed = context.engine.last_write();
+    let mut indexer = Arc::clone(&context.services.state().indexes.indexer).lock_owned().await;
+    if let Some(view) = view_without_pass(context, &indexer, searched, needed) {
+        return Ok(view);
     }
     let context = Arc::clone(context);
     let work = move || {
-        let (passed, shared) =
-            (pass(&context, &mut indexer, searched), &context.services.state().indexes);
+        let passed = pass(&context, &mut indexer, searched);
+        let shared = &context.services.state().indexes;
         if passed.is_err() {
             // Waiting would not help, and deletes may be what makes room on the disk.
             shared.queue_limit.store(usize::MAX, Ordering::Relaxed);
@@ -124,54 +106,132 @@ pub(super) async fn view(context: &Arc<Context>, searched: Option<IndexId>) -> R
     })
 }
 
+/// Returns only if a pass is still running after a while, with the state that it has begun with.
+pub(super) async fn view_before_long_pass(context: &Context) -> Arc<View> {
+    sleep(context.settings.config.write_timeout / 2).await;
+    loop {
+        let before = context.services.state().indexes.before_pass.lock().upgrade();
+        if let Some(before) = before {
+            // What was written since waits too.
+            let mut queue = context.engine.changes_in(&context.engine.snapshot());
+            queue.keys.extend(before.queue.keys.iter().cloned());
+            queue.keys.sort_unstable();
+            queue.keys.dedup();
+            queue.stale.extend(before.queue.stale.iter().copied());
+            let backlog = context.engine.changed_keys().backlog();
+            // The pass may have worked off the backlog that the older indexes lack.
+            let backlog = if backlog.is_empty() { before.backlog.clone() } else { backlog };
+            return Arc::new(View { backlog, queue, ..View::clone(&before) });
+        }
+        sleep(Duration::from_millis(1)).await;
+    }
+}
+
+/// A state that has the `needed` write, unless a pass has something to do.
+fn view_without_pass(
+    context: &Context,
+    indexer: &Indexer,
+    searched: Option<IndexId>,
+    needed: u64,
+) -> Option<Arc<View>> {
+    let queue = context.engine.changed_keys();
+    let open = indexer.open.as_ref().filter(|open| open.is_current(context))?;
+    if needs_turn(&open.indexes, &queue.backlog(), searched) {
+        return None;
+    }
+    // Another search may have done the work while this one waited.
+    let last = indexer.last.upgrade();
+    if let Some(last) = last.filter(|view| view.keys.snapshot().last_write() >= needed) {
+        return Some(last);
+    }
+    let began = Instant::now();
+    // The snapshot comes first, so that the queue has whatever that has and the indexes lack.
+    let keys = Arc::new(FrozenEngine::new(&context.engine));
+    if !queue.is_empty() {
+        return None;
+    }
+    let backlog = queue.backlog();
+    if backlog.is_empty() {
+        context.services.state().indexes.status.lock().current_at = Some(began);
+    }
+    let rows = Arc::clone(&keys);
+    let indexes = Arc::clone(&open.indexes);
+    Some(Arc::new(View { keys, rows, indexes, backlog, queue: Queue::default() }))
+}
+
+/// Whether the searched index, or else anything, has to catch up.
+fn needs_turn(indexes: &IndexMap, backlog: &Backlog, searched: Option<IndexId>) -> bool {
+    match searched {
+        Some(id) => indexes.get(&id).is_some_and(|index| is_behind(index, backlog)),
+        None => !backlog.is_empty() || indexes.values().any(|index| is_behind(index, backlog)),
+    }
+}
+
 fn pass(context: &Context, indexer: &mut Indexer, searched: Option<IndexId>) -> Result<Arc<View>> {
-    let (engine, shared) = (&context.engine, &context.services.state().indexes);
+    let engine = &context.engine;
+    let shared = &context.services.state().indexes;
     // Put back only at the end, so that no half-updated index survives a failure.
     let mut open = match indexer.open.take() {
         Some(open) if open.is_current(context) => open,
         before => Open::follow_catalog(context, before)?,
     };
     let mut turns = std::mem::take(&mut indexer.turns);
-    indexer.last = Default::default();
-    // Before the snapshot, which must have the writes of these keys.
-    let earlier = engine.changed_keys().backlog();
-    let (began, keys, rows) = (Instant::now(), FrozenEngine::new(engine), IndexRows(engine));
-    let changes = engine.changes_in(keys.snapshot());
+    indexer.last = Weak::new();
+    let began = Instant::now();
+    let before = Arc::new(view_with_queue(context, &open.indexes));
+    *shared.before_pass.lock() = Arc::downgrade(&before);
+    let rows = IndexRows(engine);
     let work = Pass {
         context,
-        keys: keys.snapshot(),
+        keys: before.keys.snapshot(),
         batch: Batch::new(&rows),
         neglected: shared.neglected.lock().clone(),
         written: 0.into(),
     };
+
     simulation::stall(Place::Indexing);
-    let indexed = work.update(&mut open.indexes, &changes)?;
+    let indexed = work.update(&mut open.indexes, &before.queue)?;
     // Before the stale slots leave the queue, so that `indexed_peers` finds them in one place.
     note_backfills(context, &open.indexes);
-    engine.forget_changes(keys.snapshot()).map_err(storage)?;
+    engine.forget_changes(before.keys.snapshot()).map_err(storage)?;
     let limit = queue_limit(shared.queue_limit.load(Ordering::Relaxed), indexed, began.elapsed());
     shared.queue_limit.store(limit, Ordering::Relaxed);
-    let is_pruned = !earlier.is_empty() && work.prune(&mut open.indexes, &earlier)?;
-    if is_pruned {
+
+    let earlier = &before.backlog;
+    let is_catching_up = if !earlier.is_empty() && work.prune(&mut open.indexes, earlier)? {
         // The IDs of deleted parts are used again.
         turns.resume_at.clear();
-    }
-    let is_catching_up = is_pruned
-        || may_catch_up(context)
-            && work.catch_up(&mut open.indexes, &earlier, searched, &mut turns)?;
+        true
+    } else {
+        may_catch_up(context) && work.catch_up(&mut open.indexes, earlier, searched, &mut turns)?
+    };
     note_backfills(context, &open.indexes);
-    let backlog = engine.changed_keys().backlog();
+
+    let after = Arc::new(View {
+        keys: Arc::clone(&before.keys),
+        rows: Arc::new(FrozenEngine::new(engine)),
+        indexes: Arc::clone(&open.indexes),
+        backlog: engine.changed_keys().backlog(),
+        queue: Queue::default(),
+    });
     let mut current_at = shared.status.lock().current_at;
-    if backlog.is_empty() {
+    if after.backlog.is_empty() {
         current_at = Some(began);
         shared.forget_tickets();
     }
     *shared.status.lock() = Status { current_at, is_catching_up, ..status(&open.indexes) };
-    indexer.turns = turns;
-    let (rows, indexes) = (Some(FrozenEngine::new(engine)), Arc::clone(&open.indexes));
-    let view = Arc::new(View { keys, rows, indexes, backlog });
-    (indexer.open, indexer.last) = (Some(open), Arc::downgrade(&view));
-    Ok(view)
+    *indexer = Indexer { open: Some(open), last: Arc::downgrade(&after), turns };
+    Ok(after)
+}
+
+/// The present state, with everything in it that is not indexed yet.
+fn view_with_queue(context: &Context, indexes: &IndexMap) -> View {
+    let engine = &context.engine;
+    // Before the snapshot, which must have the writes of these keys.
+    let backlog = engine.changed_keys().backlog();
+    let keys = Arc::new(FrozenEngine::new(engine));
+    let queue = engine.changes_in(keys.snapshot());
+    View { rows: Arc::clone(&keys), keys, indexes: Arc::clone(indexes), backlog, queue }
 }
 
 /// Catching up must not fill the disk, nor outrun compaction.

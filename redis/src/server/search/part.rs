@@ -275,8 +275,7 @@ fn ready_index(
 ) -> Result<(Arc<Index>, u64), Failure> {
     let index = view.indexes.get(&(request.namespace, request.index)).cloned();
     let index = index.ok_or_else(|| Failure::NotNow("a store does not know the index".into()))?;
-    let waiting = view.backlog.parts_under(request.namespace, index.definition().prefixes());
-    let waiting = waiting.map(|(_, keys)| keys as u64).sum();
+    let waiting = view.waiting_for(&index);
     let mut slots = regions.iter().map(|(_, point)| point.descriptor.slots);
     let is_stale = slots.any(|slots| index.stale_slots(slots.start..slots.end) > 0);
     if request.kind() != Kind::Info && (is_stale || waiting > 0) {
@@ -317,7 +316,12 @@ async fn settle(
 
 async fn current_view(context: &Arc<Context>, request: &SearchPart) -> Result<Arc<View>, Failure> {
     let viewing = indexer::view(context, Some((request.namespace, request.index)));
-    Ok(loads::unless_stalled(context, viewing).await??)
+    tokio::select! {
+        biased;
+        view = loads::unless_stalled(context, viewing) => Ok(view??),
+        // FT.INFO is how a user learns that the indexer is behind, so it cannot wait for that.
+        view = indexer::view_before_long_pass(context), if request.kind() == Kind::Info => Ok(view),
+    }
 }
 
 /// `None` if it has taken a deadline for passed that may still be extended.
@@ -377,7 +381,7 @@ fn run(
         Kind::Info => Search::info(),
         Kind::Keys => Search::keys(words.first().cloned(), KEYS_PER_PAGE),
     };
-    let rows = IndexRows(view.rows.as_ref().unwrap_or(&view.keys).snapshot());
+    let rows = IndexRows(view.rows.snapshot());
     let keys = Keys::for_reply(Stored { read: view.keys.snapshot(), namespace, max_bytes }, memory);
     let scope = Scope::new(index, (&rows, &keys), 0).of_slots(spans);
     let scope = scope.limited(memory, is_interrupted);

@@ -53,6 +53,31 @@ async fn a_search_sees_every_way_to_change_a_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_progress_is_shown_during_a_long_pass() {
+    let (node, port, _dir) = standalone(1, &["--write-timeout=12s"]).await;
+    let mut client = Client::connect(port).await;
+    client.check(&[CREATE, ("HSET d:1 t x", "1"), (COUNT, "[1]")]).await;
+    // A pass takes this lock before it indexes anything.
+    let context = std::sync::Arc::clone(node.context());
+    let (locked, is_locked) = tokio::sync::oneshot::channel();
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let holder = std::thread::spawn(move || {
+        let _held = context.services.state().indexes.neglected.lock();
+        locked.send(()).unwrap();
+        released.recv().unwrap_err();
+    });
+    is_locked.await.unwrap();
+    client.check(&[("HSET d:2 t x", "1")]).await;
+    let info = client.ask("FT.INFO i").await;
+    drop(release);
+    holder.join().unwrap();
+    assert!(info.contains("num_docs 1 ") && info.contains("indexing 1 "), "{info}");
+    let info = client.ask("FT.INFO i").await;
+    assert!(info.contains("num_docs 2 ") && info.contains("indexing 0 "), "{info}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn json_is_indexed_and_returned_by_its_paths() {
     let (node, port, _dir) = standalone(3, PATIENT).await;
     let create = "FT.CREATE j ON JSON SCHEMA $.tags[*] AS tags TAG $.a.n AS n NUMERIC";
