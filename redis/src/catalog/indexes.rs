@@ -257,3 +257,21 @@ pub(crate) fn unknown() -> CommandError {
 pub(crate) fn refusal(error: neokv_search::Error) -> CommandError {
     CommandError::custom(error.to_string())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenant_leaves_as_many_indexes_as_it_takes() {
+        let definition = Definition::parse(&["SCHEMA", "t", "TAG"].map(Bytes::from)).unwrap();
+        let mut catalog = Catalog::default();
+        let mut fill = |namespace| {
+            let fits = |number: &usize| {
+                add(&mut catalog, (namespace, &number.to_string()), &definition).is_ok()
+            };
+            (0..).take_while(fits).count()
+        };
+        assert_eq!([7, 8, 0].map(&mut fill), [2048, 1024, 1024]);
+    }
+}

@@ -11,7 +11,7 @@ use neokv_encoding::key::prefix_end;
 use neokv_encoding::search::{Entries, Kind, POSTINGS_PER_BLOCK, Summary, decode_id};
 use roaring::RoaringBitmap;
 
-use super::Run;
+use super::{Run, bytes_of_two_subsets};
 use crate::definition::{Field, Flag};
 use crate::error::{Result, corrupt};
 use crate::geo::Place;
@@ -33,6 +33,8 @@ impl Run<'_> {
         let mut found = RoaringBitmap::new();
         let add = &mut |id, _| _ = found.insert(id);
         self.spend(8)?;
+        // Each level of the query keeps its result so far, and that of its current child.
+        let _bitmaps = self.scope.memory.hold(bytes_of_two_subsets(within))?;
         match node {
             _ if within.is_empty() => {}
             Node::Ignored => {}

@@ -120,6 +120,15 @@ struct Run<'a> {
     /// The largest document that was read. Only one is kept at a time.
     document: RefCell<Held>,
     _search: Held,
+    /// The universe and the matches.
+    _bitmaps: Held,
+}
+
+/// What two subsets of these documents take at most.
+fn bytes_of_two_subsets(ids: &RoaringBitmap) -> usize {
+    // A bitmap has a bit for each ID where they are dense, and two bytes for each member elsewhere.
+    let dense = ids.max().map_or(0, |id| u64::from(id) / 8);
+    usize::try_from(2 * dense.min(2 * ids.len())).unwrap_or(usize::MAX)
 }
 
 impl Search {
@@ -179,6 +188,7 @@ impl<'a> Run<'a> {
             working: RefCell::new(scope.memory.empty()),
             document: RefCell::new(scope.memory.empty()),
             _search: search.count_in(&scope.memory)?,
+            _bitmaps: scope.memory.hold(bytes_of_two_subsets(&index.ids.live))?,
         };
         if search.needs_backfill() && run.stale_slots() > 0 {
             return Err(Error::Storage("its backfill is not complete".into()));

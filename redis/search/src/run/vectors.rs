@@ -5,6 +5,8 @@
 //!
 //! The distance of a document with several vectors is that of its nearest.
 
+use std::cell::RefCell;
+
 use bytes::Bytes;
 use neokv_encoding::search::Kind;
 use roaring::RoaringBitmap;
@@ -13,6 +15,7 @@ use super::Run;
 use crate::definition::{Field, Type};
 use crate::error::{Result, corrupt};
 use crate::keys::{blocks_of, each_numbered, entry};
+use crate::memory::Measured;
 use crate::part::Hit;
 use crate::query::{Nearest, Target};
 use crate::source::{Batch, Document};
@@ -29,6 +32,12 @@ const MIN_WIDTH: usize = 100;
 
 /// For each vector that it keeps, a search of the graph takes as long as a scan of this many.
 const SCANNED_PER_KEPT: u64 = 20;
+
+/// What a search of the graph keeps for each vector that it has seen, besides the code.
+const VISIT_BYTES: usize = 64;
+
+/// It counts the memory of this many at a time.
+const VISITS_PER_COUNT: usize = 256;
 
 impl Run<'_> {
     /// The nearest of these documents, in order.
@@ -83,12 +92,14 @@ impl Run<'_> {
             return Ok(Vec::new());
         }
         let max_visits = usize::try_from(kept.min(cost.saturating_mul(8))).unwrap_or(usize::MAX);
-        let goal = Goal {
-            width,
-            is_allowed: &|id| ids.contains(id.document),
-            max_visits,
-            check: &|| self.spend(8),
+        let held = RefCell::new(self.scope.memory.empty());
+        let check = |seen: usize| {
+            let bytes = VISIT_BYTES + space.code_bytes();
+            held.borrow_mut().grow_to(seen.next_multiple_of(VISITS_PER_COUNT) * bytes)?;
+            self.spend(8)
         };
+        let goal =
+            Goal { width, is_allowed: &|id| ids.contains(id.document), max_visits, check: &check };
         let (batch, probe) = (Batch::new(self.rows), space.probe(&nearest.target.vector));
         let found = self.index.nodes(field.number, space, &batch).search(&probe, &goal)?;
         let candidate = |it: &Near| Some((it.id.document, probe.bounds(Code::decode(&it.code)?)));
@@ -107,13 +118,15 @@ impl Run<'_> {
         let Some(last) = count.checked_sub(1) else { return Ok(Vec::new()) };
         // At least `count` documents are within this distance.
         let (mut radius, mut candidates, mut room) = (f64::INFINITY, Vec::new(), 2 * count + 64);
+        let mut held = self.scope.memory.empty();
         self.each_bounds(target, ids, |id, bounds| {
             if bounds.low > radius {
-                return;
+                return Ok(());
             }
-            candidates.push((id, bounds));
+            // If many vectors are about equally near, all of them are candidates.
+            held.push(&mut candidates, (id, bounds))?;
             if candidates.len() < room {
-                return;
+                return Ok(());
             }
             merge_by_document(&mut candidates);
             if candidates.len() >= count {
@@ -124,6 +137,7 @@ impl Run<'_> {
                 candidates.retain(|it| it.1.low <= radius);
             }
             room = room.max(2 * candidates.len());
+            Ok(())
         })?;
         merge_by_document(&mut candidates);
         Ok(candidates)
@@ -142,6 +156,7 @@ impl Run<'_> {
             } else if bounds.low <= radius {
                 unsure.insert(id);
             }
+            Ok(())
         })?;
         self.each_summary(&(unsure - &inside), &mut |id, summary| {
             inside.extend(
@@ -158,7 +173,7 @@ impl Run<'_> {
         &self,
         target: &Target,
         ids: &RoaringBitmap,
-        mut visit: impl FnMut(u32, Bounds),
+        mut visit: impl FnMut(u32, Bounds) -> Result<()>,
     ) -> Result<()> {
         let (field, space) = self.vector_field(target)?;
         let (probe, per_block) = (space.probe(&target.vector), space.codes_per_block());
@@ -171,7 +186,7 @@ impl Run<'_> {
                 let start = id.checked_sub(first).map(|at| at as usize * space.code_bytes());
                 let bytes = start.and_then(|start| block.get(start..start + space.code_bytes()));
                 if let Some(code) = bytes.and_then(Code::decode) {
-                    visit(id, probe.bounds(code));
+                    visit(id, probe.bounds(code))?;
                 }
             }
             self.spend(4)
@@ -188,7 +203,7 @@ impl Run<'_> {
         target: &Target,
         probe: &Probe,
         ids: &RoaringBitmap,
-        mut visit: impl FnMut(u32, Bounds),
+        mut visit: impl FnMut(u32, Bounds) -> Result<()>,
     ) -> Result<()> {
         let (field, space) = self.vector_field(target)?;
         let mut left = ids.clone();
@@ -203,7 +218,7 @@ impl Run<'_> {
                 }
                 let bounds = codes.filter_map(Code::decode).map(|code| probe.bounds(code));
                 if let Some(nearest) = bounds.reduce(Bounds::nearer) {
-                    visit(id, nearest);
+                    visit(id, nearest)?;
                 }
                 self.spend(4)
             })?;
@@ -243,6 +258,12 @@ impl Run<'_> {
             Ok(())
         })?;
         Ok(key)
+    }
+}
+
+impl Measured for (u32, Bounds) {
+    fn heap_bytes(&self) -> usize {
+        0
     }
 }
 

@@ -54,13 +54,13 @@ pub(crate) struct Goal<'a> {
     pub(crate) is_allowed: &'a dyn Fn(VectorId) -> bool,
     /// It gives up, and finds nothing, after it has seen this many.
     pub(crate) max_visits: usize,
-    /// Is called before each step, and may end the search.
-    pub(crate) check: &'a dyn Fn() -> Result<()>,
+    /// Is told before each step how many it has seen, and may end the search.
+    pub(crate) check: &'a dyn Fn(usize) -> Result<()>,
 }
 
 impl Goal<'_> {
     fn nearest(width: usize) -> Goal<'static> {
-        Goal { width, is_allowed: &|_| true, max_visits: usize::MAX, check: &|| Ok(()) }
+        Goal { width, is_allowed: &|_| true, max_visits: usize::MAX, check: &|_| Ok(()) }
     }
 }
 
@@ -191,7 +191,7 @@ impl Nodes<'_> {
             best.len() >= goal.width && best.peek().is_some_and(|worst| near > worst)
         };
         while let Some(Reverse(next)) = open.pop().filter(|it| !is_too_far(&it.0, &best)) {
-            (goal.check)()?;
+            (goal.check)(seen.len())?;
             if seen.len() > goal.max_visits {
                 return Ok(Vec::new());
             }
