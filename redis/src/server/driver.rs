@@ -151,7 +151,9 @@ impl<T: Task> Attempts for &mut T {
     }
 
     async fn pause(&mut self) -> bool {
-        self.batch().0.wait.pause().await
+        let (routes, link) = self.batch();
+        link.inspect(|link| link.look_for_close());
+        routes.wait.pause().await
     }
 
     fn is_over(&mut self) -> bool {

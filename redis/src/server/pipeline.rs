@@ -159,7 +159,7 @@ impl Pipeline {
         // The clock was read after the command had arrived. The lease comes before the grant,
         // because a renewal first brings the changes that it covers.
         let has_lease =
-            self.exchange.link.clock < self.lease_end || Box::pin(self.check_lease()).await;
+            self.exchange.link.clock < self.lease_end || Box::pin(self.check_lease()).await?;
         if admission::is_outdated(&self.exchange.context, &self.exchange.session) {
             // What waits was sent by the old grant. Without one it would run in the open namespace.
             Box::pin(self.flush_pending()).await?;
@@ -201,16 +201,16 @@ impl Pipeline {
     }
 
     /// Whether the store has a lease on its users and tokens.
-    async fn check_lease(&mut self) -> bool {
+    async fn check_lease(&mut self) -> Result<bool, CloseReason> {
         let catalog = self.exchange.context.schema.catalog();
-        catalog.wait_after_pause().await;
+        self.exchange.link.while_open(catalog.wait_after_pause()).await?;
         let now = Instant::now();
         let left = catalog.lease_left();
         if left.is_zero() {
-            return false;
+            return Ok(false);
         }
         self.lease_end = now + left;
-        true
+        Ok(true)
     }
 
     /// Slows down a client whose namespace goes on sending beyond its quota.

@@ -5,18 +5,20 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Poll, ready};
+use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use neokv_raftstore::Caller;
 use neokv_resp::{Parser, ProtocolError};
+use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::time::Sleep;
 
 use super::buffers;
+use super::closing::Closing;
 use super::output::Output;
 use super::stream::Stream;
 use crate::clients::pubsub::Inbox;
@@ -37,10 +39,6 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Ready when a socket is broken or its peer has closed its sending side. Tokio reports the end of
 /// the stream for `PRIORITY` as for `READABLE`, but not the commands that wait to be read.
 const CLOSED: Interest = Interest::ERROR.add(Interest::PRIORITY);
-
-/// A client that closes sooner than this after a command has not timed out. It has sent all that it
-/// has, as `nc` does, and expects that to run.
-pub(crate) const SHORTEST_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -81,8 +79,7 @@ pub(crate) struct Link {
     pub(crate) caller: Caller,
     /// Whether the client gets the reply to the running command. If not, it cannot time out.
     pub(crate) expects_reply: bool,
-    /// Whether [`Link::note_close`] has run.
-    is_close_noted: AtomicBool,
+    closing: Mutex<Closing>,
     pub(crate) stats: ConnectionStats,
     /// When the last command ended, or the batch began.
     pub(crate) clock: Instant,
@@ -147,7 +144,7 @@ impl Link {
             output: Output::default(),
             caller: Caller::default(),
             expects_reply: true,
-            is_close_noted: AtomicBool::new(false),
+            closing: Mutex::default(),
             stats: ConnectionStats::default(),
             clock: Instant::now(),
             last_command: usize::MAX,
@@ -352,8 +349,7 @@ impl Link {
     ) -> Result<T, CloseReason> {
         let mut work = pin!(work);
         let socket = self.stream.socket();
-        let is_close_noted = self.is_close_noted.load(Ordering::Relaxed);
-        let interest = if is_close_noted { Interest::ERROR } else { CLOSED };
+        let interest = if self.closing.lock().is_noted() { Interest::ERROR } else { CLOSED };
         let mut broken = pin!(socket.ready(interest));
         poll_fn(|cx| {
             // First, because most work is done at once.
@@ -366,8 +362,8 @@ impl Link {
             if !self.expects_reply {
                 return Poll::Pending;
             }
-            loop {
-                match ready!(broken.as_mut().poll(cx)) {
+            while let Poll::Ready(ready) = broken.as_mut().poll(cx) {
+                match ready {
                     Ok(ready) if ready.is_error() => return Poll::Ready(Err(CloseReason::Closed)),
                     Ok(_) => self.note_close(),
                     Err(error) => return Poll::Ready(Err(error.into())),
@@ -375,23 +371,33 @@ impl Link {
                 // The end of the stream stays ready forever.
                 broken.set(socket.ready(Interest::ERROR));
             }
+            self.closing.lock().poll_open(cx, self.clock);
+            Poll::Pending
         })
         .await
     }
 
-    /// Decides, once, whether the client has closed its side because it has timed out.
     fn note_close(&self) {
-        let was_noted = self.is_close_noted.swap(true, Ordering::Relaxed);
-        if !was_noted && self.clock.elapsed() >= SHORTEST_TIMEOUT {
+        if self.closing.lock().note_close(self.clock) {
             self.caller.leave();
+        }
+    }
+
+    /// Notes whether the client is still there, in a wait that is not in [`Link::while_open`].
+    pub(crate) fn look_for_close(&self) {
+        if !self.expects_reply {
+            return;
+        }
+        if self.has_closed() {
+            self.note_close()
+        } else {
+            self.closing.lock().note_open(self.clock)
         }
     }
 
     /// Whether the client has closed while it waited for a reply. It may send its writes again.
     pub(crate) fn has_given_up(&self) -> bool {
-        if self.expects_reply && self.has_closed() {
-            self.note_close();
-        }
+        self.look_for_close();
         self.caller.has_left()
     }
 

@@ -15,6 +15,7 @@
 //! timeout.
 
 pub mod buffers;
+pub(crate) mod closing;
 pub(crate) mod link;
 pub mod listener;
 pub mod output;

@@ -13,7 +13,7 @@ use neokv_engine::reserve::Shortage;
 
 use super::setups::{DEADLINE, divided, standalone, until};
 use crate::peers::rpc::{Body, Kind, Response, TakeStep, Target};
-use crate::server::connection::link::SHORTEST_TIMEOUT;
+use crate::server::connection::closing::SHORTEST_TIMEOUT;
 use crate::server::spanning::participant::answer;
 use crate::testing::client::Client;
 use crate::testing::cluster::Cluster;
@@ -317,7 +317,9 @@ async fn the_requests_of_departed_clients_stop_waiting() {
     other.check(&[("MSET {key:0}n 3 {key:3}n 3", "OK")]).await;
 
     // A client that closes sooner has not timed out.
-    tokio::time::sleep(SHORTEST_TIMEOUT).await;
+    for _ in 0..3 {
+        tokio::time::sleep(SHORTEST_TIMEOUT).await;
+    }
     drop(first);
     until(&mut other, "PING", |_| contention.running.lock().is_empty()).await;
     older.lose_coordinator();

@@ -18,7 +18,7 @@ use super::*;
 use crate::command::table;
 use crate::node::deployment::TopologySource;
 use crate::node::{Deployment, Node};
-use crate::server::connection::link::SHORTEST_TIMEOUT;
+use crate::server::connection::closing::SHORTEST_TIMEOUT;
 use crate::server::pipeline::Pipeline;
 use crate::server::routing::{Access, Route};
 use crate::server::stream::Stream;
@@ -171,9 +171,11 @@ async fn a_client_that_closes_has_left_and_still_gets_its_replies() {
     theirs.write_all(b"PING").await.unwrap();
     assert_eq!(run(&mut connection, &[&incr]).await, ["1"]);
     assert!(!caller.has_left());
-    tokio::time::sleep(SHORTEST_TIMEOUT).await;
-    theirs.shutdown().await.unwrap();
     let noticed = async {
+        for _ in 0..3 {
+            tokio::time::sleep(SHORTEST_TIMEOUT).await;
+        }
+        theirs.shutdown().await.unwrap();
         while !caller.has_left() {
             tokio::task::yield_now().await;
         }
@@ -192,6 +194,27 @@ async fn a_client_that_closes_has_left_and_still_gets_its_replies() {
     patient.exchange.routes.wait.came_back(Caller::GRACE);
     assert_eq!(run(&mut patient, &[&incr]).await, ["3"]);
     drop((connection, patient, context));
+    stores.stop().await;
+}
+
+#[tokio::test]
+async fn a_close_that_a_stalled_server_notices_late_is_no_timeout() {
+    let stores = TwoStores::open().await;
+    let context = Arc::clone(stores.node.context());
+    let (mut connection, mut theirs) = connect(&context).await;
+    assert_eq!(run(&mut connection, &["PING"]).await, ["PONG"]);
+    let link = &connection.exchange.link;
+    let stalled = async {
+        tokio::task::yield_now().await;
+        theirs.shutdown().await.unwrap();
+        std::thread::sleep(2 * SHORTEST_TIMEOUT);
+        while !link.has_closed() {
+            tokio::task::yield_now().await;
+        }
+    };
+    link.while_open(stalled).await.unwrap();
+    assert!(!link.has_given_up());
+    drop((connection, context));
     stores.stop().await;
 }
 
@@ -215,7 +238,9 @@ async fn a_queued_write_is_dropped_when_its_client_has_gone() {
     let (mut gone, theirs) = connect(&context).await;
     arrive(&mut gone, &[&format!("INCR {key}")]);
     let healing = async {
-        tokio::time::sleep(2 * SHORTEST_TIMEOUT).await;
+        for _ in 0..3 {
+            tokio::time::sleep(SHORTEST_TIMEOUT).await;
+        }
         drop(theirs);
         tokio::time::sleep(Caller::GRACE + Duration::from_millis(50)).await;
         stores.heal();
