@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use neokv_inspect::online::Session;
 use neokv_tests::cluster::meta::ClusterSecret;
-use neokv_tests::cluster::{Cluster, Options};
+use neokv_tests::cluster::{Cluster, Options, PATIENCE};
 use neokv_tests::process::Server;
 use rustix::process::Signal;
 
@@ -123,5 +124,24 @@ fn no_write_is_lost_and_no_server_refuses_another() {
         let words = ["planted", "the cluster secret is wrong", &header];
         let line = text.lines().find(|line| words.iter().any(|word| line.contains(word)));
         assert_eq!(line, None, "{name}");
+    }
+}
+
+#[test]
+fn a_session_of_a_tool_ends_with_its_secret() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("secret");
+    std::fs::write(&file, "planted-old\n").unwrap();
+    let (cluster, addresses) = start(&file);
+    let old = ClusterSecret::new("planted-old").unwrap();
+    let session = Session::authorized(&addresses[0], None, Some(old.authorization()), PATIENCE);
+    let session = session.unwrap();
+    for (text, is_served) in [("planted-new\nplanted-old\n", true), ("planted-new\n", false)] {
+        std::fs::write(&file, text).unwrap();
+        cluster.processes().for_each(|server| server.signal(Signal::HUP).unwrap());
+        let reloads = if is_served { 1 } else { 2 };
+        let has_reloaded = |server: &Server| server.log().matches(RELOADED).count() == reloads;
+        until(RELOADED, || cluster.processes().all(has_reloaded));
+        assert_eq!(session.status(u64::MAX).is_ok(), is_served, "{text}");
     }
 }

@@ -319,10 +319,17 @@ impl Connection {
             let calls = queue.next_frame(connection).await?;
             Some((request::Content::Calls(Calls::new(calls)), queue))
         });
-        let contents = stream::once(async { hello }).chain(frames);
+        let hello =
+            Request { content: Some(hello), sequence: settings.sequence(), authorization: None };
         let own = Arc::clone(settings);
-        let requests = contents
-            .map(move |content| Request { content: Some(content), sequence: own.sequence() });
+        // Empty, so that the first frame makes up for a change of the secret during the handshake.
+        let mut shown = String::new();
+        let frames = frames.map(move |content| Request {
+            content: Some(content),
+            sequence: own.sequence(),
+            authorization: own.secret.as_ref().and_then(|secret| secret.renewal(&mut shown)),
+        });
+        let requests = stream::once(async { hello }).chain(frames);
         let credentials = Credentials::new(settings.secret.as_ref());
         let mut client = StoresClient::with_interceptor(channel, credentials)
             .max_decoding_message_size(settings.largest_frame());

@@ -14,7 +14,7 @@ use tonic::codegen::Service;
 use tonic::codegen::http::{Request, Response};
 
 use super::proto::stores_server::SERVICE_NAME;
-use super::secret::ClusterSecret;
+use super::secret::{Admission, ClusterSecret};
 
 /// Largest first message to the service between stores: a handshake, or the request of a tool.
 const MAX_FIRST_MESSAGE_BYTES: u32 = 8 << 10;
@@ -39,14 +39,41 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Some(Err(status)) = self.secret.as_ref().map(|it| it.check(request.headers())) {
-            crate::metrics::transport_refused();
-            return Either::Right(ready(Ok(status.into_http())));
-        }
+        let admitted = self.secret.as_ref().map(|secret| secret.admit(request.headers()));
+        let admission = match admitted.transpose() {
+            Ok(admission) => admission,
+            Err(status) => {
+                crate::metrics::transport_refused();
+                return Either::Right(ready(Ok(status.into_http())));
+            }
+        };
         if request.uri().path().split('/').nth(1) == Some(SERVICE_NAME) {
+            // A lane checks this itself, because its messages may renew it.
+            request.extensions_mut().insert(admission);
             request = request.map(|body| Body::new(SmallFirstMessage { body, prefix: Vec::new() }));
+        } else if let Some(admission) = admission {
+            request = request.map(|body| Body::new(Revocable { body, admission }));
         }
         Either::Left(self.service.call(request))
+    }
+}
+
+/// A request body that fails once its secret has been revoked.
+struct Revocable {
+    body: Body,
+    admission: Admission,
+}
+
+impl http_body::Body for Revocable {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let frame = std::task::ready!(Pin::new(&mut self.body).poll_frame(cx));
+        Poll::Ready(frame.map(|frame| self.admission.check().and(frame)))
     }
 }
 

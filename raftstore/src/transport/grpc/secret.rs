@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
-use tonic::codegen::http::{HeaderMap, header};
+use tonic::codegen::http::{HeaderMap, HeaderValue, header};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
@@ -54,7 +54,8 @@ impl ClusterSecret {
     }
 
     /// From now on, every server and client of this process that was given this secret sends and
-    /// accepts `sent` instead, and accepts `also_accepted` too. Calls in progress continue.
+    /// accepts `sent` instead, and accepts `also_accepted` too. A stream that has shown neither
+    /// ends at its next message.
     #[doc(hidden)]
     pub fn rotate(&self, sent: ClusterSecret, also_accepted: Option<ClusterSecret>) {
         *ROTATION.write() = Some(Rotation {
@@ -72,18 +73,51 @@ impl ClusterSecret {
         }
     }
 
+    /// The header to send now, unless it is the one that was sent `last`, which it then replaces.
+    pub(super) fn renewal(&self, last: &mut String) -> Option<String> {
+        let changed = self.current(|sent, _| (sent != last).then(|| sent.to_owned()));
+        changed.inspect(|sent| last.clone_from(sent))
+    }
+
     /// Checks the headers of a call.
-    pub(super) fn check(&self, headers: &HeaderMap) -> Result<(), Status> {
-        let is_right = |given: &[u8]| {
-            let matches = |known: &str| bool::from(given.ct_eq(known.as_bytes()));
-            self.current(|sent, other| matches(sent) | other.is_some_and(matches))
-        };
-        match headers.get(header::AUTHORIZATION) {
-            _ if !self.is_required => Ok(()),
-            Some(given) if is_right(given.as_bytes()) => Ok(()),
-            Some(_) => Err(Status::unauthenticated("the cluster secret is wrong")),
-            None => Err(Status::unauthenticated("this port requires --cluster-secret")),
+    pub(super) fn admit(&self, headers: &HeaderMap) -> Result<Admission, Status> {
+        let given = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
+        if self.accepts(given.unwrap_or_default()) {
+            return Ok(Admission { secret: self.clone(), shown: given.unwrap_or_default().into() });
         }
+        Err(Status::unauthenticated(match given {
+            Some(_) => "the cluster secret is wrong",
+            None => "this port requires --cluster-secret",
+        }))
+    }
+
+    fn accepts(&self, given: &[u8]) -> bool {
+        let matches = |known: &str| bool::from(given.ct_eq(known.as_bytes()));
+        !self.is_required || self.current(|sent, other| matches(sent) | other.is_some_and(matches))
+    }
+}
+
+/// The secret that a call has shown. A stream may outlive it, so each message is checked.
+#[derive(Clone)]
+pub(super) struct Admission {
+    secret: ClusterSecret,
+    shown: Vec<u8>,
+}
+
+impl Admission {
+    /// Takes a later header of the caller instead, if that is accepted.
+    pub(super) fn renew(&mut self, authorization: String) {
+        if self.secret.accepts(authorization.as_bytes()) {
+            self.shown = authorization.into_bytes();
+        }
+    }
+
+    /// Fails once the secret is no longer accepted.
+    pub(super) fn check(&self) -> Result<(), Status> {
+        if self.secret.accepts(&self.shown) {
+            return Ok(());
+        }
+        Err(Status::unauthenticated("the cluster secret of this stream has been revoked"))
     }
 }
 

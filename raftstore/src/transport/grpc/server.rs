@@ -22,7 +22,7 @@ use super::proto::{
     CompareReply, CompareRequest, Hello, Request, Response, RewindClockReply, RewindClockRequest,
     request,
 };
-use super::secret::warn_if_exposed;
+use super::secret::{Admission, warn_if_exposed};
 use super::session::Session;
 use super::settings::{GrpcSettings, TlsFiles};
 use super::socket::{Socket, Sockets};
@@ -266,6 +266,7 @@ impl Stores for Handler {
         &self,
         request: tonic::Request<Streaming<Request>>,
     ) -> Result<tonic::Response<Self::LaneStream>, Status> {
+        let admission = request.extensions().get::<Option<Admission>>().cloned().flatten();
         let mut calls = request.into_inner();
         let limit = self.settings.connect_timeout;
         let hello = tokio::select! {
@@ -289,7 +290,7 @@ impl Stores for Handler {
         })?;
         let (settings, endpoint) = (Arc::clone(&self.settings), Arc::clone(&self.endpoint));
         let session = Session::new(settings, endpoint, self.stop.clone(), (from, witnessed), calls);
-        Ok(tonic::Response::new(Box::pin(session.responses())))
+        Ok(tonic::Response::new(Box::pin(session.admitted_by(admission).responses())))
     }
 
     async fn compare(

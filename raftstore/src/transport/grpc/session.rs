@@ -20,6 +20,7 @@ use tonic::{Status, Streaming};
 use super::frame::{self, Answers};
 use super::pieces::Reassembly;
 use super::proto::{Answer, Call, Request, Response, Welcome, request, response};
+use super::secret::Admission;
 use super::settings::GrpcSettings;
 use crate::fence::Witnessed;
 use crate::metrics;
@@ -33,6 +34,8 @@ pub(super) struct Session {
     _connected: Box<dyn Any + Send + Sync>,
     /// The run of the store that calls.
     witnessed: Option<Arc<Witnessed>>,
+    /// `None` if the server has no secret.
+    admission: Option<Admission>,
     stop: watch::Receiver<bool>,
     calls: Streaming<Request>,
     pieces: Reassembly,
@@ -77,6 +80,7 @@ impl Session {
             _connected: endpoint.connected(from),
             endpoint,
             witnessed,
+            admission: None,
             stop,
             calls,
             pieces: Reassembly::default(),
@@ -84,6 +88,11 @@ impl Session {
             bytes_in_progress: 0,
             state: State::Greeting,
         }
+    }
+
+    /// The same stream, which ends if this secret is revoked before the client shows another.
+    pub(super) fn admitted_by(self, admission: Option<Admission>) -> Session {
+        Session { admission, ..self }
     }
 
     /// What goes back to the client.
@@ -178,6 +187,12 @@ impl Session {
         let request = request.inspect_err(|status| {
             tracing::warn!(%status, "a stream from another store failed");
         })?;
+        if let Some(admission) = &mut self.admission {
+            if let Some(authorization) = request.authorization {
+                admission.renew(authorization);
+            }
+            admission.check()?;
+        }
         self.witnessed.iter().for_each(|run| run.advance(request.sequence));
         let Some(request::Content::Calls(frame)) = request.content else {
             return Err(Status::invalid_argument("expected a request frame"));

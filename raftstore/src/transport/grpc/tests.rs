@@ -3,6 +3,7 @@
 mod bounds;
 mod certificates;
 mod hostile;
+mod revocation;
 
 use std::any::Any;
 use std::net::SocketAddr;
