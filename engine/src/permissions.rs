@@ -1,7 +1,7 @@
 //! Keeps a store's files from other users. They hold every key, regardless of any password.
 //!
-//! A new store is private. An existing one stays as its operator has set it up: the marker file
-//! says whether the group or others may read the files that are added to it.
+//! A store is private, unless its operator shares it with a group. The marker file says whether
+//! that group may read the files that are added.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -10,7 +10,9 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use neokv_encoding::marker;
-use rustix::fs::{Dir, FileType, Gid, Mode, OFlags, Stat, Uid, fchown, fstat, openat};
+use rustix::fs::{
+    Dir, FileType, Gid, Mode, OFlags, Stat, Uid, fchmod, fchown, fstat, open, openat,
+};
 use rustix::process::{geteuid, umask};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -29,17 +31,33 @@ pub fn create_private_dir(dir: &Path) -> io::Result<()> {
 
 /// Tightens the umask of the process for the store in `dir`, which need not exist yet. A program
 /// calls this before it opens the store: RocksDB creates its files with mode 644 less the umask.
+///
+/// A store that every user can read, as early releases made them, becomes private.
 pub fn restrict_umask(dir: &Path) {
-    let marker = dir.join(marker::FILE_NAME).metadata();
-    let mode = Mode::from_raw_mode(marker.map_or(PRIVATE_FILE, |marker| marker.mode()));
-    // The only way to read the umask is to set it.
-    let mut mask = umask(Mode::RWXG | Mode::RWXO);
-    for (read, class) in [(Mode::RGRP, Mode::RWXG), (Mode::ROTH, Mode::RWXO)] {
-        if !mode.contains(read) {
-            mask |= class;
-        }
+    let marker = dir.join(marker::FILE_NAME);
+    let mode = || Mode::from_raw_mode(marker.metadata().map_or(PRIVATE_FILE, |it| it.mode()));
+    if mode().contains(Mode::ROTH)
+        && let Ok(owner) = marker.metadata().map(|it| it.uid())
+    {
+        tracing::warn!(dir = %dir.display(), "every user could read the store; making it private");
+        let entries = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+        // The marker comes last, so that the next start completes an interrupted change.
+        entries.filter(|path| *path != marker).for_each(|path| make_private(&path, owner));
+        make_private(&marker, owner);
     }
-    umask(mask);
+    let denied = if mode().contains(Mode::RGRP) { Mode::RWXO } else { Mode::RWXG | Mode::RWXO };
+    // The only way to read the umask is to set it.
+    umask(umask(denied) | denied);
+}
+
+/// Skips symbolic links, and the files of other users, such as `lost+found`.
+fn make_private(path: &Path, owner: u32) {
+    let Ok(file) = open(path, NO_LINKS, Mode::empty()) else { return };
+    if let Some(stat) = fstat(&file).ok().filter(|stat| stat.st_uid == owner)
+        && let Err(error) = fchmod(&file, Mode::from_raw_mode(stat.st_mode) & Mode::RWXU)
+    {
+        tracing::warn!(%error, path = %path.display(), "failed to make a file private");
+    }
 }
 
 /// The owner of a directory must not gain other files of root by linking to them.

@@ -45,9 +45,9 @@ fn main() -> ExitCode {
         // Help and version go to stdout with code 0, errors to stderr with code 2.
         Err(error) => error.exit(),
     };
+    logging::init(config.log, options.logs_json, logging::Program::Meta);
     neokv_engine::permissions::restrict_umask(&config.dir);
     let _owner = neokv_engine::permissions::KeepOwner::of(&config.dir);
-    logging::init(config.log, options.logs_json, logging::Program::Meta);
     tracing::info!("starting neometa {}", env!("CARGO_PKG_VERSION"));
     observe::process::keep_configuration(&options.printed);
     let secret = config.cluster_secret.as_deref().unwrap_or_default();

@@ -59,9 +59,9 @@ where
     F: Future<Output = Result<(), NodeError>>,
 {
     prefer_current_store(&mut settings);
+    process::init_logging(&settings.config);
     neokv_engine::permissions::restrict_umask(&settings.config.dir);
     let _owner = neokv_engine::permissions::KeepOwner::of(&settings.config.dir);
-    process::init_logging(&settings.config);
     tracing::info!("starting {} {}", settings.program.name(), env!("CARGO_PKG_VERSION"));
     process::usage::return_memory_soon();
     let files = OpenFiles::raise();

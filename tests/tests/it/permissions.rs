@@ -69,17 +69,20 @@ fn an_existing_directory_keeps_its_mode_and_a_new_store_in_it_is_private() {
 }
 
 #[test]
-fn an_existing_store_stays_as_readable_as_it_was() {
+fn a_store_stays_shared_with_a_group_and_never_with_everyone() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
     write_to(dir);
-    // The first is how earlier releases left it.
-    for (change, readers) in [("-R go+rX", 0o044), ("-R o=", 0o040), ("-R g=", 0)] {
+    // The first is how early releases left it.
+    for (change, readers) in [("-R go+rX", 0), ("-R g+rX", 0o040), ("-R g=", 0)] {
         chmod(change, dir);
         let (before, old) = (mode(dir), files(dir, "log"));
         write_to(dir);
         let new = files(dir, "log").into_iter().find(|log| !old.contains(log)).unwrap();
         assert_eq!((mode(dir), mode(&new) & 0o044), (before, readers), "{change}");
+        let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+        let open = Vec::from_iter(entries.filter(|path| mode(path) & 0o044 & !readers != 0));
+        assert_eq!(open, [] as [PathBuf; 0], "{change}");
     }
 }
 
