@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use neokv_encoding::raft::PeerRole;
 use neokv_encoding::region::Descriptor;
 use neokv_inspect::Source;
+use neokv_inspect::records::RegionRecords;
 
 use crate::error::CliError;
 use crate::output::header::Header;
@@ -38,6 +39,27 @@ pub(crate) fn check(
             "{STALE}: store {} has lost the leadership or the quorum of the Region of slot {slot}",
             status.store
         ));
+    }
+    Ok(())
+}
+
+/// Adds a problem to the source of a directory, unless no other store can have later writes of this
+/// slot, or else of any of its own.
+pub(crate) fn check_directory(source: &mut Source, slot: Option<u16>) -> Result<(), CliError> {
+    let living = source.regions.iter().filter(|region| !region.is_tombstone());
+    let replicated = living.filter_map(RegionRecords::descriptor).filter(|it| it.peers.len() > 1);
+    let asked = replicated.filter(|region| slot.is_none_or(|slot| region.slots.contains(slot)));
+    let slots = Vec::from_iter(asked.map(|region| slot.unwrap_or(region.slots.start)));
+    // A meta server has no user keys, and a problem that is already known says more.
+    if slots.is_empty() || source.is_meta_server() || !source.problems.is_empty() {
+        return Ok(());
+    }
+    check(source, slots)?;
+    if source.session.is_none() || !source.problems.is_empty() {
+        source.problems = vec![format!(
+            "{STALE}: this store does not lead them now, so others may have later writes; ask the \
+             cluster with --meta"
+        )];
     }
     Ok(())
 }

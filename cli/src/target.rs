@@ -301,7 +301,8 @@ impl Target {
     ) -> Result<T, CliError> {
         for _ in 0..SUCCESSOR_POLLS {
             let opened = open()?;
-            if !leadership::is_stale(header(&opened)) || self.surveyed().is_some() {
+            let may_change = self.asks_cluster()? && self.surveyed().is_none();
+            if !may_change || !leadership::is_stale(header(&opened)) {
                 return Ok(opened);
             }
             drop(opened);
@@ -351,8 +352,15 @@ impl Target {
             Some(session) => (Source::online(&session, now_ms)?, None),
             None => self.open_files(about, now_ms)?,
         };
-        if let (About::Slot(slot), true) = (about, checks_leader && self.asks_cluster()?) {
-            leadership::check(&mut source, [slot])?;
+        let slot = if let About::Slot(slot) = about { Some(slot) } else { None };
+        // These options ask for one replica, whatever its role.
+        let names_replica =
+            self.replay || self.cluster.store.is_some() || self.cluster.server.is_some();
+        if self.asks_cluster()? {
+            slot.filter(|_| checks_leader)
+                .map_or(Ok(()), |slot| leadership::check(&mut source, [slot]))?;
+        } else if self.needs_log && !names_replica {
+            leadership::check_directory(&mut source, slot)?;
         }
         let region = match about {
             About::Store => None,

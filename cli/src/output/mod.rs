@@ -209,7 +209,9 @@ pub fn print<A: Answer>(
         answer.notes().iter().for_each(|note| environment.note(&escape::text(note)));
     }
     if exit == Exit::NotUnderstood && options.form == Form::Table {
-        environment.note("some data is corrupt, missing or could not be decoded; see the ⚠ marks");
+        environment.note(
+            "some data is corrupt, missing, unrecognised or may be out of date; see the ⚠ marks",
+        );
     }
     Ok(exit)
 }

@@ -3,10 +3,11 @@
 
 use neokv_resp::inline::split_args;
 use neokv_tests::client::Connection;
-use neokv_tests::cluster::{Cluster, Options, PATIENCE};
+use neokv_tests::cluster::{Cluster, Node, Options, PATIENCE};
 use neokv_tests::migration::Tool;
 use neokv_tests::process::{Server, built_binary};
 
+use crate::audit::neoctl;
 use crate::backup::{path, run};
 use crate::support::{ask, certificates, check, info, number, show, until};
 
@@ -160,6 +161,44 @@ fn a_store_of_the_default_cluster_that_leads_nothing_is_a_replica() {
             ("RANDOMKEY", r#""book:1""#),
         ],
     );
+}
+
+#[test]
+fn keys_from_the_directory_of_a_follower_of_a_cluster_are_marked() {
+    let mut cluster = Cluster::start(Options::default()).unwrap();
+    cluster.wait_until_whole().unwrap();
+    cluster.client().insist(&["SET", "k", "old"]).unwrap();
+    let leads_nothing = |store: &usize| cluster.led_by(*store).unwrap().is_empty();
+    let follower = cluster.running().into_iter().find(leads_nothing).unwrap();
+    let [on_leader, on_follower] = [cluster.busiest().unwrap(), follower].map(|store| {
+        let dir = cluster.server(store).unwrap().data().display().to_string();
+        move |words: &str| neoctl(&format!("--dir {dir} {words}"))
+    });
+    until("the leader's answer", || on_leader("get k").0 == 0);
+    until("the follower's copy", || on_follower("get k").1.contains("old"));
+    assert_eq!(on_follower("get k").0, 5);
+    cluster.stop(Node::Store(follower)).unwrap();
+    cluster.client().insist(&["SET", "k", "new"]).unwrap();
+    for words in ["get k", "keys list"] {
+        let (exit, said) = on_follower(words);
+        assert!(exit == 5 && said.contains("keys may be out of date"), "{exit}: {said}");
+    }
+    assert_eq!(on_follower("--offline get k").0, 0);
+}
+
+#[test]
+fn members_with_rare_names_are_drawn_no_more_often_than_others() {
+    let server = Server::neokv(&[]).unwrap();
+    let mut client = server.connect().unwrap();
+    let mut random = fastrand::Rng::with_seed(1);
+    let common = (0..19_000).map(|number| format!("user:{number}"));
+    let rare = (0..1000).map(|_| format!("{:032x}", random.u128(..)));
+    let members = Vec::from_iter(common.chain(rare));
+    check(&mut client, &[(&format!("SADD s {}", members.join(" ")), "20000")]);
+    let draws = (0..2000).map(|_| ask(&mut client, "SRANDMEMBER s"));
+    let wins = draws.filter(|member| !member.contains("user:")).count();
+    // A fair draw gives 100, with a standard deviation of 10.
+    assert!((40..=160).contains(&wins), "{wins}");
 }
 
 /// A cluster whose stores have only the options that turn a feature on.
