@@ -50,6 +50,8 @@ pub struct Outcome {
     pub uncompared: Option<Duration>,
     /// Whether the source is fenced.
     pub source_refuses_writes: bool,
+    /// The restarts and failovers that would lift that fence, in words.
+    pub fence_gaps: Vec<String>,
 }
 
 /// An import during its comparison.
@@ -106,10 +108,12 @@ pub fn run(
     let mut comparison = Comparison::new(import, rules);
     let pause = comparison.run(lister)?;
     let is_cut_over = pause.is_some() && !comparison.differs();
+    let mut fence_gaps = Vec::new();
     if is_cut_over && !options.keep_source_writable {
         // An earlier restart breaks the connections, but nothing uses them while the import ends.
         let masters = &comparison.sides.source.masters;
         masters.iter().try_for_each(|master| fence::confirm(live, &master.address))?;
+        fence_gaps.extend(masters.iter().flat_map(|it| fence::make_lasting(live, &it.address)));
     }
     let was_fenced = comparison.sides.source.masters.iter().any(|it| it.was_fenced);
     Ok(Outcome {
@@ -118,6 +122,7 @@ pub fn run(
         pause,
         uncompared: comparison.uncompared_since.map(|it| it.elapsed()),
         source_refuses_writes: was_fenced || (is_cut_over && !options.keep_source_writable),
+        fence_gaps,
     })
 }
 
@@ -257,6 +262,10 @@ impl Import<'_, '_> {
             }
             if !options.is_dry_run {
                 follow::finish(self.stores)?;
+                for gap in masters.iter().flat_map(|it| fence::make_lasting(self.live, &it.address))
+                {
+                    self.status.note(&format!("the source refuses writes, but {gap}"));
+                }
             }
             return Err(fence::already_cut_over(self.place));
         }
@@ -273,7 +282,8 @@ impl Import<'_, '_> {
         for Master { address, .. } in masters.iter().filter(|it| it.was_fenced) {
             self.status.note(&format!(
                 "{address} refuses writes since an earlier cut-over; if this one fails, lift that \
-                 with CONFIG SET min-replicas-to-write 0"
+                 there and on its replicas with CONFIG SET min-replicas-to-write 0 and CONFIG \
+                 REWRITE"
             ));
         }
         Ok(())

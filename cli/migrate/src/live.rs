@@ -190,11 +190,13 @@ impl Live {
         let before: Vec<_> = addresses.iter().map(|address| self.write_calls(address)).collect();
         addresses.iter().try_for_each(|address| self.copy_server(address, loader))?;
         for (address, before) in addresses.iter().zip(before) {
-            if before.zip(self.write_calls(address)).is_some_and(|(before, now)| before != now) {
-                loader.status.note(&format!(
-                    "{address} took writes during the copy, which may lack them; stop its writers \
-                     and import again with --replace, or use --follow"
-                ));
+            if before.zip(self.write_calls(address)).is_none_or(|(before, now)| before == now) {
+                continue;
+            }
+            if loader.options.allow_busy || loader.options.is_dry_run {
+                loader.status.note(&format!("{address} took writes during the copy"));
+            } else {
+                loader.counts.written_meanwhile.push((*address).to_owned());
             }
         }
         Ok(())
@@ -234,7 +236,15 @@ impl Live {
     }
 
     pub(crate) fn open<'a>(&self, address: &'a str) -> Result<Server<'a>, MigrateError> {
-        let connection = Connection::open(address, &self.credentials, self.timeout);
+        self.open_within(address, self.timeout)
+    }
+
+    pub(crate) fn open_within<'a>(
+        &self,
+        address: &'a str,
+        timeout: Duration,
+    ) -> Result<Server<'a>, MigrateError> {
+        let connection = Connection::open(address, &self.credentials, timeout);
         Ok(Server { address, connection: connection.map_err(of_source)? })
     }
 }

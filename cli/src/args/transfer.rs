@@ -99,6 +99,10 @@ pub struct Import {
     /// Copy with SCAN and DUMP, even if the source can send a snapshot
     #[arg(long, requires = "from", help_heading = LIVE)]
     pub(crate) scan: bool,
+    /// Accept that the source takes writes during the copy, which may lack them
+    #[arg(long, requires = "from", help_heading = LIVE)]
+    #[arg(conflicts_with_all = ["follow", "cut_over", "preflight"])]
+    pub(crate) allow_busy: bool,
     /// Check both sides for --follow and --cut-over, and list what would stop them; changes nothing
     #[arg(long, requires = "from", group = "checks_cut_over", help_heading = FOLLOW)]
     #[arg(conflicts_with_all = ["scan", "keep_existing", "allow_stale"])]
@@ -146,6 +150,7 @@ impl Import {
             replace: self.replace,
             skip_unsupported: self.skip_unsupported,
             allow_stale: self.allow_stale,
+            allow_busy: self.allow_busy,
             database: self.database,
             into_database: self.into_database,
             in_place: self.in_place,

@@ -97,7 +97,9 @@ impl<'a> Nodes<'a> {
                 ("it is not a master".to_owned(), "name the master in --to")
             } else if fence::is_set(live, address).is_ok_and(|is_set| is_set) {
                 let why = "it refuses writes since the cut-over of an import".to_owned();
-                (why, "once no client uses it, send it CONFIG SET min-replicas-to-write 0")
+                let hint = "once no client uses it, send it and its replicas CONFIG SET \
+                            min-replicas-to-write 0 and CONFIG REWRITE";
+                (why, hint)
             } else {
                 continue;
             };

@@ -3,6 +3,7 @@
 use super::{Finding, Preflight, Stops};
 use crate::error::{ErrorKind, MigrateError};
 use crate::existing;
+use crate::options::NOT_IN_0;
 use crate::search::Index;
 use crate::search::server::{Described, Server as _, is_forbidden};
 use crate::sender::Sender;
@@ -16,23 +17,34 @@ impl Preflight<'_> {
         is_new: bool,
     ) -> Result<Vec<Finding>, MigrateError> {
         let options = self.options;
+        let stops_copy = is_new && !options.skip_unsupported;
+        let stops = if stops_copy { Stops::Follow } else { Stops::CutOver };
+        let mut findings = Vec::new();
+        let outside = match self.live.indexes_outside_0(address) {
+            Err(error) if is_forbidden(&error) => return Ok(vec![(Stops::CutOver, error)]),
+            found => found?,
+        };
+        for (database, index) in outside {
+            if options.database.is_none_or(|selected| selected == database) {
+                let why = format!("it is in database {database}, and {NOT_IN_0}");
+                findings.push((stops, refused(address, &index, &why)));
+            }
+        }
         if !options.takes_indexes() {
-            return Ok(Vec::new());
+            return Ok(findings);
         }
         let found = match self.live.indexes(address) {
             // The snapshot has them, but a cut-over could not compare them.
             Err(error) if is_forbidden(&error) => {
-                return Ok(vec![(Stops::CutOver, error)]);
+                findings.push((Stops::CutOver, error));
+                return Ok(findings);
             }
             found => found?,
         };
-        let stops_copy = is_new && !options.skip_unsupported;
         let may_replace = !is_new || options.replace || options.full_copy;
         let mut target = Sender::new(self.stores);
-        let mut findings = Vec::new();
         for Described { index, .. } in &found {
             if let Err(why) = self.check_definition(index, &mut target)? {
-                let stops = if stops_copy { Stops::Follow } else { Stops::CutOver };
                 findings.push((stops, refused(address, index, &why)));
             } else if !may_replace
                 && let Some(other) = target.describe(index.name.clone())?
@@ -41,7 +53,8 @@ impl Preflight<'_> {
                 findings.push((Stops::Follow, existing::other_index(&index.name)));
             }
             if index.has_synonyms {
-                let stops = if stops_copy { Stops::Follow } else { Stops::Nothing };
+                // Redis cannot remove them from an index, so the user's consent must do.
+                let stops = if options.skip_unsupported { Stops::Nothing } else { stops };
                 findings.push((stops, synonyms(address, index)));
             }
         }

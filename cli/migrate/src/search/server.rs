@@ -15,6 +15,10 @@ const OF_SERVER: [&str; 4] = ["NOPERM", "OOM", "NOREPLICAS", "READONLY"];
 /// The codes of errors that may pass.
 const TEMPORARY: [&str; 5] = ["TRYAGAIN", "LOADING", "BUSY", "CLUSTERDOWN", "MASTERDOWN"];
 
+/// What a server that can have no indexes answers to FT._LIST: without a module, a NeoKV below
+/// level 8, and a Kvrocks in cluster mode. After any other error it may have some.
+const LACKS_SEARCH: [&str; 3] = ["unknown command", "format level", "cluster mode"];
+
 /// The outer error is a failure of the server, and the inner one its refusal of this index.
 pub(crate) type Answer<T = ()> = Result<Result<T, String>, MigrateError>;
 
@@ -47,13 +51,7 @@ pub(crate) trait Server {
         } else if !OF_SERVER.contains(&code) {
             return Ok(Err(why));
         }
-        Err(MigrateError::Failed {
-            code: ErrorKind::Redis,
-            what: "failed to read or change the search indexes",
-            place: self.place(),
-            why: format!("{name}: {why}"),
-            hint: "the user needs FT._LIST and FT.INFO, and on the target all of @search",
-        })
+        Err(refused(self.place(), name, &why))
     }
 
     /// The names of its indexes, or why it cannot have any.
@@ -64,7 +62,11 @@ pub(crate) trait Server {
 
     /// All its indexes, in the order of their names.
     fn indexes(&mut self) -> Result<Vec<Described>, MigrateError> {
-        let mut names = self.index_names()?.unwrap_or_default();
+        let mut names = match self.index_names()? {
+            Ok(names) => names,
+            Err(why) if LACKS_SEARCH.iter().any(|it| why.to_lowercase().contains(it)) => Vec::new(),
+            Err(why) => return Err(refused(self.place(), "FT._LIST", &why)),
+        };
         names.sort();
         names.into_iter().filter_map(|name| self.describe(name).transpose()).collect()
     }
@@ -144,9 +146,20 @@ pub(crate) trait Server {
     }
 }
 
-/// Whether a failure is that the user may not run a command.
+fn refused(place: String, command: &str, why: &str) -> MigrateError {
+    MigrateError::Failed {
+        code: ErrorKind::Redis,
+        what: "failed to read or change the search indexes",
+        place,
+        why: format!("{command}: {why}"),
+        hint: "the user needs FT._LIST and FT.INFO, and on the target all of @search",
+    }
+}
+
+/// Whether a failure is that the server does not show its indexes to this user.
 pub(crate) fn is_forbidden(error: &MigrateError) -> bool {
-    error.why().contains("NOPERM")
+    let why = error.why();
+    why.contains("NOPERM") || why.contains("FT._LIST: ")
 }
 
 /// Whether an error says that there is no such index or alias, in the words of any server.

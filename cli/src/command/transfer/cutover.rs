@@ -32,6 +32,8 @@ struct CutOver {
     /// For how long before the end writes were applied but not compared. Null if all were.
     uncompared_ms: Option<Number>,
     source_refuses_writes: bool,
+    #[serde(skip)]
+    fence_gaps: Vec<String>,
     /// Keys that differed, but were being written. Only a pause can decide about them.
     undecided: Number,
     differences: Vec<DifferingKey>,
@@ -71,7 +73,8 @@ pub(super) fn run(
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     let Job { options, place, .. } = job;
-    let refuse = if options.keep_source_writable { "" } else { " make it refuse all writes," };
+    let refuse =
+        if options.keep_source_writable { "" } else { " make it refuse all writes for good," };
     let plan = Plan::new(format!("compare both sides, pause {place},{refuse} and end the import"));
     let token = plan.allow(args.guard, environment)?;
     let Destination { stores, mut lister, header, .. } =
@@ -93,6 +96,7 @@ fn answer(job: &Job, outcome: Outcome) -> CutOver {
         pause_ms: outcome.pause.map(|(time, _)| milliseconds(time)),
         uncompared_ms: outcome.uncompared.map(milliseconds),
         source_refuses_writes: outcome.source_refuses_writes,
+        fence_gaps: outcome.fence_gaps,
         undecided: Number(outcome.compared.undecided),
         differences: outcome.compared.differences.into_iter().map(DifferingKey::new).collect(),
     }
@@ -124,15 +128,17 @@ impl Answer for CutOver {
             (true, true, _) => "Dry run: no difference was found, and nothing was changed.",
             (true, false, true) => {
                 "Both sides are equal, and the source refuses writes. Point the application at \
-                 NeoKV, and then shut the source down. Only min-replicas-to-write on its masters \
-                 stops the writes: a failover loses that setting, and so does a restart unless \
-                 you run CONFIG REWRITE there."
+                 NeoKV, and then shut the source down."
             }
             (true, false, false) => {
                 "Both sides are equal. Later writes to the source are not copied. Point the \
                  application at NeoKV."
             }
         });
+    }
+
+    fn notes(&self) -> Vec<String> {
+        self.fence_gaps.iter().map(|gap| format!("The source refuses writes, but {gap}")).collect()
     }
 
     fn is_negative(&self) -> bool {

@@ -35,6 +35,8 @@ struct Imported {
     writes: Option<Number>,
     /// Of the target.
     databases: Vec<Number>,
+    #[serde(skip)]
+    written_meanwhile: Vec<String>,
 }
 
 pub(super) fn run(
@@ -94,6 +96,7 @@ fn answer(job: &Job, counts: Counts) -> Imported {
         indexes: Number(counts.indexes.len() as u64),
         writes: job.options.is_aof.then_some(Number(counts.writes)),
         databases: counts.databases.into_iter().map(Number).collect(),
+        written_meanwhile: counts.written_meanwhile,
     }
 }
 
@@ -127,9 +130,20 @@ impl Answer for Imported {
         let left_out = left_out.into_iter().filter(|(_, count, _)| count.0 > 0);
         facts.extend(left_out.map(|(name, count, why)| (name, count.to_string(), why)));
         page.facts(&facts);
+        self.problems().iter().for_each(|problem| page.problem(problem));
         if self.dry_run {
             page.blank();
             page.dim("Dry run: only the source was checked, and nothing was written.");
         }
+    }
+
+    fn problems(&self) -> Vec<String> {
+        let problem = |address| {
+            format!(
+                "{address} took writes during the copy, which may lack them; stop its writers and \
+                 import again with --replace, or use --follow (--allow-busy accepts that)"
+            )
+        };
+        self.written_meanwhile.iter().map(problem).collect()
     }
 }

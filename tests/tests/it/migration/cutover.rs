@@ -216,6 +216,45 @@ fn a_cut_over_says_what_keeps_the_fence() {
 }
 
 #[test]
+fn the_fence_outlasts_a_restart_and_a_failover() {
+    // Redis takes its configuration file only as the first argument.
+    let folder = tempfile::tempdir().unwrap();
+    let program = folder.path().join("redis");
+    std::fs::write(
+        &program,
+        "#!/bin/sh\ntouch \"$0.conf\"\nexec redis-server \"$0.conf\" \"$@\"\n",
+    )
+    .unwrap();
+    assert!(Command::new("chmod").arg("+x").arg(&program).status().unwrap().success());
+    let mut master = Server::stock(&program, &[]).unwrap();
+    let port = master.port().to_string();
+    let replica = Server::redis(&["--replicaof", "127.0.0.1", &port]).unwrap();
+    let (server, from) = (neokv(&[]), format!("--from=redis://127.0.0.1:{port}"));
+    let _import = follow(&server, &master, &from);
+    let mut promoted = replica.connect().unwrap();
+    until("the replica", || ask(&mut promoted, "GET b") == "\"2\"");
+    // The address that a replica announces may be that of any server.
+    let stranger = redis_with(&[], &[]);
+    let announced = stranger.port().to_string();
+    let arguments = ["--replicaof", "127.0.0.1", &port, "--replica-announce-port", &announced];
+    let hidden = Server::redis(&arguments).unwrap();
+    until("the other replica", || ask(&mut hidden.connect().unwrap(), "GET b") == "\"2\"");
+    let (_, notes) = succeed(&server, &patient(&from));
+    assert!(notes.contains(&format!("a failover to 127.0.0.1:{announced} lifts")), "{notes}");
+    check(&mut stranger.connect().unwrap(), &[("SET b 3", "OK")]);
+    assert!(notes.contains(&format!("a restart of 127.0.0.1:{}", replica.port())), "{notes}");
+    assert!(!notes.contains(&format!("a restart of 127.0.0.1:{port}")), "{notes}");
+    master.kill().unwrap();
+    master.restart().unwrap();
+    run_all(&mut promoted, &["REPLICAOF NO ONE"]);
+    for source in [&master, &replica] {
+        let mut client = source.connect().unwrap();
+        until("the end of loading", || ask(&mut client, "PING") == "PONG");
+        assert!(ask(&mut client, "SET b 3").starts_with("-NOREPLICAS"));
+    }
+}
+
+#[test]
 fn a_cut_over_covers_every_master_of_a_cluster() {
     let [first, second] = two_masters();
     let (server, from) = (neokv(&[]), format!("--from=redis://127.0.0.1:{}", first.port()));

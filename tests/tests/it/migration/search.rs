@@ -7,6 +7,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 
 use bytes::BytesMut;
 use neokv_resp::client::{decode, encode_command, encode_value};
+use neokv_tests::cluster::{Cluster, Options};
 use neokv_tests::migration::Tool;
 
 use super::cutover::named_differences;
@@ -210,18 +211,25 @@ fn replicated_changes_of_indexes_are_applied() {
 /// The URL of a proxy that sends `FT.*` to `module`, and all else to `redis`. It is a Redis whose
 /// indexes are in neither its snapshot nor its stream, as if an import had left them out.
 fn front(redis: &Server, module: &Server) -> String {
+    front_with(redis, module, |_, _| None)
+}
+
+/// The reply that the proxy gives itself to a command, in a database.
+type Script = fn(&str, &str) -> Option<&'static str>;
+
+fn front_with(redis: &Server, module: &Server, script: Script) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("redis://{}", listener.local_addr().unwrap());
     let ports = [redis.port(), module.port()];
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {
-            std::thread::spawn(move || serve(client, ports));
+            std::thread::spawn(move || serve(client, ports, script));
         }
     });
     url
 }
 
-fn serve(mut client: TcpStream, ports: [u16; 2]) -> std::io::Result<()> {
+fn serve(mut client: TcpStream, ports: [u16; 2], script: Script) -> std::io::Result<()> {
     let mut servers = Vec::new();
     for port in ports {
         let server = TcpStream::connect(("127.0.0.1", port))?;
@@ -232,12 +240,21 @@ fn serve(mut client: TcpStream, ports: [u16; 2]) -> std::io::Result<()> {
     }
     let mut input = BytesMut::new();
     let mut piece = [0; 4096];
+    let mut database = "0".to_owned();
     while let Ok(length @ 1..) = client.read(&mut piece) {
         input.extend_from_slice(&piece[..length]);
         while let Ok(Some(command)) = decode(&mut input) {
+            let line = show(&command).replace(['[', ']', '"'], "");
+            if let Some(selected) = line.strip_prefix("SELECT ") {
+                selected.clone_into(&mut database);
+            }
+            if let Some(reply) = script(&line, &database) {
+                client.write_all(reply.as_bytes())?;
+                continue;
+            }
             let mut bytes = BytesMut::new();
             encode_value(&command, &mut bytes);
-            servers[usize::from(show(&command).starts_with("[\"FT."))].write_all(&bytes)?;
+            servers[usize::from(line.starts_with("FT."))].write_all(&bytes)?;
         }
     }
     servers.iter().try_for_each(|server| server.shutdown(Shutdown::Both))
@@ -272,6 +289,53 @@ fn an_import_is_not_cut_over_without_its_indexes() {
     assert_eq!(named_differences(&target, &cut_over), ["books index"]);
     run_all(&mut client, &["FT.ALIASADD shelf books"]);
     assert_eq!(succeed(&target, &cut_over).0["is_cut_over"], true);
+}
+
+#[test]
+fn an_import_is_not_cut_over_while_it_would_lose_something_of_search_with_valkey() {
+    let program = std::env::home_dir().unwrap().join(".cache/neokv/valkey/bin/valkey-server");
+    let valkey = Server::valkey_at(&program, &[]).unwrap();
+    let module = neokv_with(&[BOOKS]);
+    let target = neokv(&[]);
+    let _tool = following(&target, &["import", "--from", &url(&valkey)]);
+    run_all(&mut target.connect().unwrap(), &[BOOKS]);
+    let unlisted: Script = |line, _| (line == "FT._LIST").then_some("-ERR not now\r\n");
+    let elsewhere: Script = |line, database| match (line, database) {
+        ("FT._LIST", "3") => Some("*1\r\n+far\r\n"),
+        ("FT.INFO far", _) => Some("*2\r\n+backfill_in_progress\r\n+0\r\n"),
+        _ => None,
+    };
+    let synonyms: Script =
+        |line, _| (line == "FT.SYNDUMP books").then_some("*2\r\n+tome\r\n*1\r\n+group\r\n");
+    let patient = ["--cut-over", "-w", "--max-pause=60s", "--timeout=60s"];
+    let mut from = String::new();
+    for (script, cause) in
+        [(unlisted, "FT._LIST: ERR not now"), (elsewhere, "in database 3"), (synonyms, "synonyms")]
+    {
+        from = front_with(&valkey, &module, script);
+        let output = neoctl(&target, &["import", "--from", &from]).args(patient).output().unwrap();
+        assert!(!output.status.success() && stderr(&output).contains(cause), "{output:?}");
+    }
+    let agreed = [&["import", "--from", &from, "--skip-unsupported"], &patient[..]].concat();
+    assert_eq!(succeed(&target, &agreed).0["is_cut_over"], true);
+}
+
+#[test]
+fn indexes_move_into_a_cluster_and_out_of_it() {
+    let source = neokv_with(&[BOOK, BOOKS, RICH, "FT.ALIASADD shelf books"]);
+    let options =
+        Options { meta_arguments: vec!["--initial-regions=3".into()], ..Options::default() };
+    let cluster = Cluster::start(options).unwrap();
+    cluster.wait_until_whole().unwrap();
+    cluster.neoctl(&format!("import --from {}", url(&source))).unwrap();
+    for store in 0..3 {
+        let search = || cluster.ask(store, "FT.SEARCH shelf machine NOCONTENT").unwrap();
+        until("the index", || show(&search()) == FOUND);
+    }
+    let back = neokv(&[]);
+    succeed(&back, &["import", "--from", &url(cluster.server(0).unwrap()), "-w"]);
+    assert_eq!(search(&back, "shelf", "machine"), FOUND);
+    assert_eq!(definition(&back, "rich"), definition(&source, "rich"));
 }
 
 #[test]

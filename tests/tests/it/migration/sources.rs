@@ -138,19 +138,24 @@ fn gzip_is_recognised_by_its_content() {
 }
 
 #[test]
-fn writes_during_a_copy_are_noted() {
+fn a_copy_that_may_lack_writes_is_no_success_unless_that_is_allowed() {
     let (redis, server) = (redis_with(&[], &[&["SET a 1"]]), neokv(&[]));
     let from = format!("redis://127.0.0.1:{}", redis.port());
-    let notes = || succeed(&server, &["import", "--from", &from, "-w", "--replace"]).1;
-    assert!(!notes().contains("took writes"));
+    let words = ["import", "--from", &from, "-w", "--replace", "--allow-busy"];
+    assert!(!succeed(&server, &words[..5]).1.contains("took writes"));
     let mut source = redis.connect().unwrap();
-    run_all(&mut source, &["CONFIG SET repl-diskless-sync-delay 600"]);
-    std::thread::scope(|scope| {
-        let import = scope.spawn(notes);
-        until("the request", || ask(&mut source, "INFO replication").contains("wait_bgsave"));
-        run_all(&mut source, &["SET a 2", "CONFIG SET repl-diskless-sync-delay 0"]);
-        assert!(import.join().unwrap().contains("took writes during the copy"));
-    });
+    for (words, exit) in [(&words[..5], 5), (&words[..], 0)] {
+        run_all(&mut source, &["CONFIG SET repl-diskless-sync-delay 600"]);
+        std::thread::scope(|scope| {
+            let import = scope.spawn(|| neoctl(&server, words).output().unwrap());
+            until("the request", || ask(&mut source, "INFO replication").contains("wait_bgsave"));
+            run_all(&mut source, &["SET a 2", "CONFIG SET repl-diskless-sync-delay 0"]);
+            let output = import.join().unwrap();
+            let said = stderr(&output) + &String::from_utf8_lossy(&output.stdout);
+            assert_eq!(output.status.code(), Some(exit), "{said}");
+            assert!(said.contains("took writes during the copy"), "{said}");
+        });
+    }
 }
 
 #[test]
