@@ -13,23 +13,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=build.rs");
     let mut files = protox::compile(FILES, ["proto"])?;
     let table = table(&files)?;
-    // The released Rust type of this name cannot grow. It is in `compat`.
+    // Its module already says that it is of a backup.
     let messages = files.file.iter_mut().flat_map(|file| &mut file.message_type);
     for message in messages.filter(|message| message.name() == "BackupManifest") {
         message.name = Some("Manifest".into());
     }
-    // Nor can this one. The state machine writes and reads the field by hand.
-    let messages = files.file.iter_mut().flat_map(|file| &mut file.message_type);
-    for message in messages.filter(|message| message.name() == "RedisWriteRequest") {
-        message.field.retain(|field| field.name() != "packed_bytes");
-    }
     let mut config = prost_build::Config::new();
-    for name in ["Cut", "Clock", "Segment", "Schema", "Watch"] {
-        config.message_attribute(format!(".neokv.backup.Journal{name}"), "#[doc(hidden)]");
-    }
-    for name in ["catalog", "journal", "last_records", "feed_id", "origin"] {
-        config.field_attribute(format!(".neokv.backup.Manifest.{name}"), "#[doc(hidden)]");
-    }
     config
         .bytes(["."])
         .message_attribute(".neokv.backup.Manifest", "#[non_exhaustive]")

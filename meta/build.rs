@@ -15,13 +15,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         .bytes(".")
         .btree_map(".")
-        // prost does not derive these beside a map, and `StatusReply` is released with them.
-        .type_attribute("MetaServers", "#[derive(Eq, Hash)]")
-        .type_attribute("StatusReply", "#[derive(Eq, Hash)]")
-        .type_attribute("CatalogRequest", "#[doc(hidden)] #[non_exhaustive]")
-        .type_attribute("CatalogReply", "#[doc(hidden)] #[non_exhaustive]")
-        // So that a new call does not break those who implement the trait `Meta`.
-        .generate_default_stubs(true)
         .extern_path(".neokv.meta", "::neokv_encoding::meta::proto")
         .compile_fds(files)?;
     Ok(())

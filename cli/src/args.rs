@@ -2,9 +2,6 @@
 //!
 //! This module declares arguments and help texts; [`crate::bytes_input`] reads the bytes in them.
 //! Help begins with examples, because most readers look for one line to copy.
-//!
-//! The tree that neoctl parses is private, so that it can grow: `Invocation` and `Action`. It
-//! reuses the released structs, and flattens one into a private struct to give it another flag.
 
 mod action;
 mod backup;
@@ -30,14 +27,13 @@ use neokv_encoding::metadata::KeyType;
 use neokv_encoding::slot::SLOTS;
 
 pub(crate) use self::action::Action;
-#[doc(hidden)]
 pub use self::backup::FollowJournal;
 pub(crate) use self::backup::RestoreArgs;
 pub use self::backup::{Backup, BackupLocation, CreateBackup, OneBackup, PruneBackups};
 pub(crate) use self::changes::ChangesArgs;
 pub use self::diagnose::{Audit, Debugging, Diagnose};
+pub(crate) use self::directory::KeysAction;
 pub use self::directory::{Annotate, DumpKey, EntryAt, Get, Raft, RaftLog, Time};
-pub(crate) use self::directory::{FilterArgs, GetArgs, KeysAction, TimeArgs};
 pub use self::encode::{
     CollectionArgs, CollectionValue, DataKey, Encode, EncodedValue, StringValue, SystemKey,
 };
@@ -45,18 +41,13 @@ pub use self::interactive::Interactive;
 pub use self::live::{
     Meta, OnStore, PutNamespace, Recover, Region, RegionChange, Scheduling, Store,
 };
-pub(crate) use self::live::{NamespaceAction, PutArgs, StoreAction};
+pub(crate) use self::live::{NamespaceAction, StoreAction};
 pub use self::storage::{Cf, Sst, Storage};
 pub use self::traffic::{Bench, RedisCommand, Top, Trace};
 pub(crate) use self::transfer::Migration;
 pub use self::transfer::{Export, Import, ImportUsers};
-#[doc(hidden)]
 pub use self::web::Web;
 use crate::bytes_input::BytesArg;
-pub use crate::compat::args::*;
-#[expect(deprecated, reason = "their released paths")]
-pub use crate::compat::command_line::{Args, Command, Keys, Namespace, Transfer};
-pub use crate::compat::key_filter::KeyFilter;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::target::Target;
@@ -152,7 +143,6 @@ pub(crate) struct Invocation {
 }
 
 /// The declaration of the command line, with its environment variables.
-#[doc(hidden)]
 #[must_use]
 pub fn declaration() -> clap::Command {
     Invocation::with_variables()
@@ -336,9 +326,4 @@ fn score(text: &str) -> Result<f64, String> {
 }
 
 #[cfg(test)]
-mod tests {
-    #[test]
-    fn the_command_line_makes_sense_to_clap() {
-        super::Invocation::with_variables().debug_assert();
-    }
-}
+mod tests;

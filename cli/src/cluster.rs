@@ -111,7 +111,7 @@ pub struct Options {
     pub timeout: Duration,
 }
 
-/// The cluster secret. It is apart from [`Options`], which callers build with struct literals.
+/// The cluster secret.
 #[derive(Clone, Debug, Default, Args)]
 #[group(skip)]
 #[non_exhaustive]

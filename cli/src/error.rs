@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 use neokv_inspect::{Action, EngineError, InspectError};
 use neokv_meta::registry::MetaError;
-use neokv_redis::replay::ReplayError;
+use neokv_redis::node::replay::ReplayError;
 
 use crate::code::Code;
 
@@ -393,10 +393,6 @@ pub(crate) fn nearest(id: u64, known: impl Iterator<Item = u64>) -> String {
     let words = more(Less).into_iter().chain(ids.iter().map(u64::to_string)).chain(more(Greater));
     words.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "none".into())
 }
-
-/// Former name of `neoctl::Exit`.
-#[deprecated(note = "use `neoctl::Exit`")]
-pub type Exit = crate::code::Exit;
 
 #[cfg(test)]
 mod tests {

@@ -59,7 +59,6 @@
 //! | `web` | the web console's server |
 //! | [`playground`] | servers on this machine |
 //! | [`learn`] | lessons and the quiz |
-//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # The contract
 //!
@@ -92,7 +91,6 @@ pub mod cluster;
 pub mod code;
 #[doc(hidden)]
 pub mod command;
-mod compat;
 #[doc(hidden)]
 pub mod completion;
 #[doc(hidden)]
@@ -147,8 +145,6 @@ use args::{Action, Interactive, Invocation, Raft};
 use clap::CommandFactory as _;
 #[doc(inline)]
 pub use code::Exit;
-#[doc(hidden)]
-pub use compat::*;
 pub use environment::Environment;
 #[doc(inline)]
 pub use error::CliError;

@@ -26,7 +26,6 @@ use self::process::Scratch;
 pub use self::process::{Process, program};
 use crate::args::Globals;
 use crate::code::Exit;
-pub use crate::compat::handlers::playground::run;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::guard::Plan;

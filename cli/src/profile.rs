@@ -65,7 +65,6 @@ pub fn apply(
 }
 
 /// The error for a command line that is valid alone, but not with the values of a profile.
-#[doc(hidden)]
 #[must_use]
 pub fn invalid(name: &str, error: clap::Error, environment: &Environment<'_>) -> CliError {
     // clap names the option as `--output <FORMAT>`, and the file as `output`.

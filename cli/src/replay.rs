@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  directory ──copied──► copy ──opened as by a server, logs applied──► copy ──► answers
-//!      only read                  neokv_redis::replay                    removed at the end
+//!      only read                  neokv_redis::node::replay              removed at the end
 //! ```
 
 use std::path::Path;
@@ -10,7 +10,7 @@ use std::path::Path;
 use neokv_inspect::{Source, StoreCopy};
 use neokv_meta::machine::MetaMachine;
 use neokv_redis::machine::RedisMachine;
-use neokv_redis::replay::replay;
+use neokv_redis::node::replay::replay;
 
 use crate::error::CliError;
 

@@ -25,8 +25,6 @@ use neokv_meta::client::Backoff;
 use neokv_meta::decide::regions::owners;
 
 use crate::cluster::{self, Cluster};
-#[doc(hidden)]
-pub use crate::compat::command_line::Carried;
 use crate::concurrent::each;
 use crate::error::{CliError, missing};
 use crate::input;
@@ -72,9 +70,6 @@ pub struct Target {
     /// Its secret
     #[command(flatten)]
     pub secret: cluster::Secret,
-    /// Used only by `compat`: the released `Args` has no private field of its own.
-    #[arg(skip)]
-    pub(crate) carried: Carried,
     /// How its Redis ports are reached
     #[command(flatten)]
     pub redis: tls::Options,
@@ -133,19 +128,17 @@ impl Target {
     /// The directory of a store, whatever the environment says.
     #[must_use]
     pub fn of_dir(dir: PathBuf) -> Target {
-        let (cluster, secret, carried, redis, surveyed) = Default::default();
         Target {
             dir,
             offline: false,
             replay: false,
             needs_log: false,
-            cluster,
-            secret,
-            carried,
-            redis,
+            cluster: Default::default(),
+            secret: Default::default(),
+            redis: Default::default(),
             given: Given { dir: true, meta: false },
             is_dir_ambiguous: false,
-            surveyed,
+            surveyed: Default::default(),
         }
     }
 
@@ -199,7 +192,6 @@ impl Target {
     ///
     /// # Errors
     /// None of them answers.
-    #[doc(hidden)]
     pub fn model(&self) -> Result<Arc<ClusterModel>, CliError> {
         self.surveyed().map_or_else(|| self.open_cluster()?.model().map(Arc::new), Ok)
     }

@@ -10,7 +10,6 @@ use crate::args::{Action, Globals, RaftLog};
 use crate::code::Exit;
 use crate::command;
 use crate::command::raft::{self, Followed};
-pub use crate::compat::handlers::watch::{follow, run};
 use crate::environment::{self, Environment};
 use crate::error::CliError;
 use crate::output::escape;

@@ -110,8 +110,7 @@ class Player {
     /** @type {number[]} */
     const stops = [];
     events.forEach(({ host, fields }, at) => {
-      // Traces of release 0.1.3 call a confirmation UNKNOWN.
-      const isRoutine = /^REQUEST_(HEARTBEAT|CONFIRM|UNKNOWN)$/.test(fields["request"] ?? "");
+      const isRoutine = /^REQUEST_(HEARTBEAT|CONFIRM)$/.test(fields["request"] ?? "");
       if (fields["region"] === region && host.startsWith("node-") && !isRoutine) stops.push(at + 1);
     });
     return stops;

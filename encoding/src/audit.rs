@@ -107,13 +107,11 @@ impl Trail {
     }
 
     /// Whether it records the removal of this namespace.
-    #[doc(hidden)]
     pub fn has_removal(&self, namespace: u32) -> bool {
         self.removal_ms(namespace).is_some()
     }
 
     /// Whether it records that removal, or may have evicted the record.
-    #[doc(hidden)]
     pub fn may_have_removal(&self, namespace: u32) -> bool {
         self.latest_removal_ms(namespace).is_some()
     }

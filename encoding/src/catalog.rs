@@ -79,11 +79,9 @@ const FEED_PINNED: &str = "feed-start/pinned";
 
 /// How long after its removal a namespace may still get changes. Covers the heartbeat that tells
 /// the stores, and twice the default `--max-clock-offset`.
-#[doc(hidden)]
 pub const REMOVAL_MARGIN_MS: u64 = 15_000;
 
 /// A namespace's section for the write fence of an export's cut-over.
-#[doc(hidden)]
 pub const EXPORT: &str = "export";
 
 /// The entry of [`Catalog::has_split_request`].
@@ -207,37 +205,31 @@ impl Catalog {
     }
 
     /// Whether an operator has ever switched automatic splits on, as opposed to leaving them on.
-    #[doc(hidden)]
     pub fn has_split_request(&self) -> bool {
         self.global.contains_key(SPLIT_REQUEST)
     }
 
     /// Records that an operator has switched automatic splits on.
-    #[doc(hidden)]
     pub fn request_splits(&mut self) {
         self.global.insert(SPLIT_REQUEST.into(), "on".into());
     }
 
     /// The id under which backups are filed since the data was found to have forked.
-    #[doc(hidden)]
     pub fn history(&self) -> Option<u32> {
         u32::from_str_radix(str::from_utf8(self.global.get(HISTORY)?).ok()?, 16).ok()
     }
 
     /// Sets [`Catalog::history`].
-    #[doc(hidden)]
     pub fn set_history(&mut self, history: u32) {
         self.global.insert(HISTORY.into(), format!("{history:08x}").into());
     }
 
     /// The oldest cursor of the change feed for a namespace whose id another tenant had before.
-    #[doc(hidden)]
     pub fn feed_start(&self, namespace: u32) -> Option<Id> {
         str::from_utf8(self.global.get(&format!("{FEED_START}{namespace}"))?).ok()?.parse().ok()
     }
 
     /// Sets [`Catalog::feed_start`]. The entry outlives its namespace.
-    #[doc(hidden)]
     pub fn set_feed_start(&mut self, namespace: u32, start: Id) {
         self.global.insert(format!("{FEED_START}{namespace}"), start.to_string().into());
         let records = self.trail.iter().flat_map(|trail| trail.tool_records());
@@ -248,7 +240,6 @@ impl Catalog {
 
     /// [`Catalog::feed_start`], unless the namespace may have been removed since that was set.
     /// Release 0.1.4 sets no start, and leaves only an audit record.
-    #[doc(hidden)]
     pub fn effective_feed_start(&self, namespace: u32) -> Option<Id> {
         self.feed_start_from_trail(namespace).or_else(|| self.feed_start(namespace))
     }
@@ -266,7 +257,6 @@ impl Catalog {
 
     /// Stores the starts that the trail implies, once it is half full. Otherwise its evictions
     /// would move the start of every tenant. Each later removal must set a start.
-    #[doc(hidden)]
     pub fn pin_feed_starts(&mut self, existing: impl Iterator<Item = u32>) {
         let is_half_full = |trail: &Trail| trail.tool_bytes() > SHARE_BYTES / 2;
         if self.global.contains_key(FEED_PINNED) || !self.trail.as_ref().is_some_and(is_half_full) {
@@ -284,7 +274,6 @@ impl Catalog {
 
     /// Leaves out what it says about backups, the journal and exports, which a restored copy does
     /// not share.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_backup(mut self) -> Catalog {
         (self.last_backup_ms, self.archived_ms) = (0, 0);
@@ -346,19 +335,16 @@ impl Catalog {
     }
 
     /// Whether a namespace is in import mode, in which its expired keys are kept.
-    #[doc(hidden)]
     pub fn is_importing(&self, namespace: u32) -> bool {
         self.get(namespace, IMPORT, MODE).is_some()
     }
 
     /// The namespaces that are in import mode.
-    #[doc(hidden)]
     pub fn importing(&self) -> Vec<u32> {
         self.namespaces().filter(|namespace| self.is_importing(*namespace)).collect()
     }
 
     /// Turns a namespace's import mode on or off.
-    #[doc(hidden)]
     pub fn set_importing(&mut self, namespace: u32, is_on: bool) {
         if is_on {
             self.insert(namespace, IMPORT, MODE, "on");

@@ -10,7 +10,7 @@
 //! | `raft_log` | Region · index → [`Entry`](crate::raft::Entry) |
 //! | `raft_state` | Region · kind → [`Vote`](crate::raft::Vote) or [`LogId`](crate::raft::LogId) |
 //! | `region` | Region · kind → replica, descriptor, applied state: [`crate::region`] |
-//! | `metadata` | slot · namespace · key → [`Metadata`](crate::metadata::Metadata) |
+//! | `metadata` | slot · namespace · key → [`Metadata`](crate::metadata::KeyRecord) |
 //! | `subkey` | slot · namespace · key · version · subkey → field value, element, score or nothing |
 //! | `zset_score` | slot · namespace · key · version · score · member → nothing |
 //! | `expire` | slot · expiry · namespace · key → nothing |

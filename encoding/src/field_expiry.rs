@@ -18,7 +18,6 @@ use crate::layout::{self, Field, Reader, Result, Trace, evidence, show};
 
 const BY_FIELD: u8 = 3;
 /// The tag of [`Row::ByTime`].
-#[doc(hidden)]
 pub const BY_TIME: u8 = 4;
 
 /// Times are below this.

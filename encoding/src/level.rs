@@ -57,93 +57,71 @@ pub const SHORT_RUNS: u32 = 4;
 
 /// From this level on, apply gives the corrected results of release 0.1.3. Below it, replicas of
 /// earlier releases may apply the same entry, and all must agree.
-#[doc(hidden)]
 pub const CORRECTIONS: u32 = 5;
 
 /// From this level on, collections may have side rows, and sorted sets get rank indexes in them.
-#[doc(hidden)]
 pub const RANK_INDEX: u32 = 5;
 
 /// From this level on, the fields of a hash may expire.
-#[doc(hidden)]
 pub const FIELD_EXPIRY: u32 = 5;
 
 /// From this level on, stores confirm leadership for reads with a message of their own.
-#[doc(hidden)]
 pub const READ_CONFIRMATION: u32 = 5;
 
 /// From this level on, a write-ahead log may end in zeros that later writes overwrite.
-#[doc(hidden)]
 pub const PADDED_WAL: u32 = 5;
 
 /// From this level on, apply takes more of the forms in which Redis and Valkey replicate writes.
-#[doc(hidden)]
 pub const IMPORT_FORMS: u32 = 6;
 
 /// From this level on, every meta leader renews the records of the stores that it hears.
-#[doc(hidden)]
 pub const STORE_RENEWAL: u32 = 6;
 
 /// From this level on, the catalog says when each function library was loaded. An earlier release
 /// would leave those entries behind.
-#[doc(hidden)]
 pub const LIBRARY_STAMPS: u32 = 6;
 
 /// From this level on, there are JSON documents.
-#[doc(hidden)]
 pub const JSON: u32 = 6;
 
 /// From this level on, stores call each other in protobuf.
-#[doc(hidden)]
 pub const PEER_SCHEMA: u32 = 6;
 
 /// From this level on, Regions can keep a change journal.
-#[doc(hidden)]
 pub const JOURNAL: u32 = 6;
 
 /// From this level on, there are the write commands and options that Redis 8.2 and 8.4 added.
-#[doc(hidden)]
 pub const REDIS_8: u32 = 7;
 
 /// From this level on, the timestamp of a journal record has a random counter.
-#[doc(hidden)]
 pub const JOURNAL_HISTORY: u32 = 7;
 
 /// From this level on, every store obeys a namespace's write fence.
-#[doc(hidden)]
 pub const WRITE_FENCE: u32 = 7;
 
 /// From this level on, a follower reports its backlog when it acknowledges entries.
-#[doc(hidden)]
 pub const FOLLOWER_DEBT: u32 = 7;
 
 /// From this level on, write-behind may leave several files of `metadata` to ingest after a crash.
-#[doc(hidden)]
 pub const PARTITIONED_FILES: u32 = 7;
 
 /// From this level on, every store takes part in reads and transactions whose keys span Regions.
-#[doc(hidden)]
 pub const SPANNING: u32 = 7;
 
 /// From this level on, small collections are packed into their records.
-#[doc(hidden)]
 pub const PACKED: u32 = 8;
 
 /// From this level on, the default split size follows the data per store. A meta server of an
 /// earlier release would cut the large Regions up again whenever it leads.
-#[doc(hidden)]
 pub const AUTOMATIC_SPLIT_SIZE: u32 = 8;
 
 /// From this level on, a follower counts an append as a heartbeat, so busy Regions send none.
-#[doc(hidden)]
 pub const APPEND_AS_HEARTBEAT: u32 = 8;
 
 /// From this level on, a transaction may lock all keys of a namespace in a Region.
-#[doc(hidden)]
 pub const REGION_LOCKS: u32 = 8;
 
 /// From this level on, every store follows the search indexes of the catalog.
-#[doc(hidden)]
 pub const SEARCH: u32 = 8;
 
 /// From this level on, a store sends the groups or the first rows of an aggregation, not all rows.
@@ -167,7 +145,6 @@ pub const SEARCH_CHANGES: u32 = 9;
 pub const INDEX_OPTIONS: u32 = 9;
 
 /// What `--version` prints after a program's name.
-#[doc(hidden)]
 pub fn version() -> String {
     format!("{} (format levels {BASE} to {MAX})", env!("CARGO_PKG_VERSION"))
 }

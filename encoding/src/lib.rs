@@ -73,7 +73,6 @@
 //! | [`marker`] | the file that marks a directory as a store |
 //! | [`format1`] | what the migration from format 1 reads |
 //! | [`mod@explain`] | any bytes → a tree of spans, and its printer |
-//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # Rules
 //!
@@ -95,24 +94,19 @@
 //! Try `cargo run -p neokv-encoding --example explain -- 2f9600000000666f6f`.
 #![cfg_attr(not(test), deny(clippy::little_endian_bytes, clippy::host_endian_bytes))]
 
-#[doc(hidden)]
 pub mod audit;
 pub mod backup;
-#[doc(hidden)]
 pub mod catalog;
 pub mod chunk;
-mod compat;
 pub mod double;
 pub mod epoch;
 mod error;
 pub mod explain;
 pub mod family;
-#[doc(hidden)]
 pub mod field_expiry;
 pub mod format1;
 pub mod hlc;
 pub mod identity;
-#[doc(hidden)]
 pub mod journal;
 pub mod key;
 mod layout;
@@ -123,21 +117,16 @@ pub mod meta;
 pub mod metadata;
 pub mod proto;
 pub mod raft;
-#[doc(hidden)]
 pub mod rank;
 pub mod region;
-#[doc(hidden)]
 pub mod search;
-#[doc(hidden)]
 pub mod side;
 pub mod slot;
 pub mod slot_stats;
 pub mod snapshot;
-#[doc(hidden)]
 pub mod spanning;
 pub mod stream;
 pub mod synced;
-#[doc(hidden)]
 pub mod tools;
 pub mod v1;
 

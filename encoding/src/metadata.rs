@@ -37,13 +37,8 @@ use bytes::Bytes;
 pub use self::header::Header;
 pub(crate) use self::header::RowState;
 pub use self::key_type::KeyType;
-#[doc(hidden)]
 pub use self::packed::PackedScan;
 pub use self::packed::{Element, PackLimit, Packed};
-#[expect(deprecated, reason = "their released paths")]
-pub use crate::compat::metadata::{
-    Collection, DataType, Metadata, MetadataRef, StringRef, decode_header,
-};
 use crate::{
     chunk,
     error::DecodeError,
@@ -187,7 +182,6 @@ pub enum KeyRecord<V = Bytes> {
 
 impl KeyRecord {
     /// What the other crates report for a variant that they do not know.
-    #[doc(hidden)]
     pub const UNKNOWN: DecodeError =
         DecodeError::Invalid { what: "record", why: "its layout is unknown to this release" };
 }
@@ -271,7 +265,6 @@ impl<V: AsRef<[u8]>> KeyRecord<V> {
     }
 
     /// When the key and its fields expire.
-    #[doc(hidden)]
     pub fn deadlines(&self) -> Deadlines {
         match self {
             KeyRecord::Inline { expire_ms, .. } => Deadlines::of_key(*expire_ms),
@@ -343,7 +336,6 @@ fn encode_inline(kind: KeyType, expire_ms: u64, value: &[u8]) -> Vec<u8> {
 ///
 /// # Errors
 /// The part of the record that holds them is corrupt.
-#[doc(hidden)]
 #[inline]
 pub fn decode_deadlines(bytes: &[u8]) -> std::result::Result<(KeyType, Deadlines), DecodeError> {
     let (form, expire_ms) = read_header(&mut Reader::new(bytes, layout::Off))?;

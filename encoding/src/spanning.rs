@@ -85,13 +85,11 @@ impl TransactionId {
     }
 
     /// Whether it only holds Region locks for a flush. Those have age 0.
-    #[doc(hidden)]
     pub fn is_flush(self) -> bool {
         self.age_us == 0
     }
 
     /// Whether it aborts a holder that is in its way. A flush is spared, as it may be half done.
-    #[doc(hidden)]
     pub fn wounds(self, holder: TransactionId) -> bool {
         self < holder && !holder.is_flush()
     }
@@ -125,24 +123,20 @@ pub fn locked_key(row: &[u8]) -> Option<&[u8]> {
 }
 
 /// Stands for the namespace in the key of a Region lock.
-#[doc(hidden)]
 pub const REGION_LOCK: u32 = u32::MAX;
 
 /// What the keys of a namespace's Region locks begin with, given any of its stored namespaces.
-#[doc(hidden)]
 pub fn region_lock_prefix(first_slot: u16, namespace: u32) -> Vec<u8> {
     let [_database, owner @ ..] = namespace.to_be_bytes();
     [&key::metadata_slot_prefix(first_slot, REGION_LOCK)[..], &[0], &owner].concat()
 }
 
 /// The key of a transaction's Region lock, in the form of a row in `metadata`.
-#[doc(hidden)]
 pub fn region_lock(first_slot: u16, namespace: u32, id: TransactionId) -> Vec<u8> {
     id.appended_to(region_lock_prefix(first_slot, namespace))
 }
 
 /// The namespace that a Region lock covers; `None` for any other key.
-#[doc(hidden)]
 pub fn region_lock_namespace(key: &[u8]) -> Option<u32> {
     let [_, _, 0xff, 0xff, 0xff, 0xff, name @ ..] = key else { return None };
     let (namespace, id) = name.split_first_chunk()?;

@@ -224,7 +224,6 @@ pub struct Consumer {
 }
 
 /// A [`Consumer`] with the time of its last success.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerRow {
     /// When it last tried to read or claim.

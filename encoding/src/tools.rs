@@ -2,13 +2,16 @@
 //!
 //! A tool builds a [`ToolRequest`], which travels through the inspection service as a [`Question`].
 
+mod question;
+
 mod schema {
+    #![expect(missing_docs, reason = "`proto/tools.proto` documents what is not obvious")]
     include!(concat!(env!("OUT_DIR"), "/neokv.tools.rs"));
 }
 
+pub use self::question::Question;
 pub use self::schema::request::ToolRequest;
 pub use self::schema::*;
-pub use crate::compat::tools::Question;
 use crate::slot::SlotRange;
 
 /// The failure of [`ToolRequest::CheckDatabases`].

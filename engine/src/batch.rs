@@ -60,8 +60,6 @@ pub struct Batch<'a> {
     readers: &'a Readers,
     /// What its cursors look for stays where it is.
     _registration: ReaderTicket<'a>,
-    /// The last write that was published when it began.
-    began_at: u64,
     pending: Pending,
     ranges: Vec<RangeDelete>,
     /// Number of range deletes at the savepoint.
@@ -126,7 +124,6 @@ impl<'a> Batch<'a> {
             table,
             readers,
             _registration: readers.enter(),
-            began_at: table.last_published(),
             pending: table.begin(),
             ranges: Vec::new(),
             ranges_before: 0,
@@ -168,14 +165,12 @@ impl<'a> Batch<'a> {
     /// RocksDB. Unlike [`Batch::delete_range`] it holds up no write, but reads may go on seeing any
     /// of the rows, and it may never happen. Nothing may write to the range again before a range
     /// delete. A rollback does not undo it.
-    #[doc(hidden)]
     pub fn discard(&mut self, family: Family, range: KeyRange) {
         self.discarded.push((family, range));
     }
 
     /// Promises that no collection with one of these versions has rows yet, in the store or in the
     /// batch. The cache then holds such collections completely from their first write.
-    #[doc(hidden)]
     pub fn set_new_versions(&mut self, versions: Range<u64>) {
         self.pending.set_new_versions(versions);
     }
@@ -306,28 +301,6 @@ impl Read for Batch<'_> {
         let (state, scanner) = (State::Newest, Scanner::Batch(&self.pending));
         let source = Source { db, table, readers, family, state, scanner, caching: Caching::Fill };
         Ok(Cursor::new(source, range, direction))
-    }
-
-    fn get_cached(
-        &self,
-        family: Family,
-        keys: &[u8],
-        len: usize,
-        show: &mut dyn FnMut(&[u8]),
-    ) -> Result<bool> {
-        Ok(keys.chunks_exact(len.max(1)).all(|key| {
-            let found = self.table.newest(family, key).flatten();
-            found.is_some_and(|value| {
-                show(&value);
-                true
-            })
-        }))
-    }
-
-    /// A row that was written since the batch began is in the table, or has left it since, and then
-    /// what was found is not kept.
-    fn keep(&self, family: Family, key: &[u8], value: &[u8]) {
-        self.table.keep(family, key, Some(value), self.began_at);
     }
 }
 

@@ -49,7 +49,6 @@ impl<'a> BudgetedRead<'a> {
     }
 
     /// Whether it was refused for a block on the disk, or else for a long run of tombstones.
-    #[doc(hidden)]
     pub fn needs_disk(&self) -> bool {
         self.remaining.is_incomplete()
     }
@@ -81,28 +80,6 @@ impl Read for BudgetedRead<'_> {
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
         self.remaining.charge_seek()?;
         Ok(self.snapshot.cursor_with(family, range, direction, Caching::Only(&self.remaining)))
-    }
-
-    fn get_cached(
-        &self,
-        family: Family,
-        keys: &[u8],
-        len: usize,
-        show: &mut dyn FnMut(&[u8]),
-    ) -> Result<bool> {
-        let mut within = Ok(());
-        let mut pay_and_show = |value: &[u8]| {
-            if within.is_ok() {
-                within = self.remaining.charge(1, len.saturating_add(value.len()));
-                show(value);
-            }
-        };
-        let has_all = self.snapshot.get_cached(family, keys, len, &mut pay_and_show)?;
-        within.map(|()| has_all)
-    }
-
-    fn keep(&self, family: Family, key: &[u8], value: &[u8]) {
-        self.snapshot.keep(family, key, value);
     }
 
     fn charge_element(&self, bytes: usize) -> Result<()> {

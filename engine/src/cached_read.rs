@@ -24,7 +24,6 @@ pub struct CachedRead<'a> {
 
 impl Engine {
     /// The newest state, as far as it is in memory.
-    #[doc(hidden)]
     #[inline]
     pub fn cached_read(&self) -> CachedRead<'_> {
         CachedRead { engine: &self.0, needs_disk: Cell::new(false) }
@@ -38,7 +37,6 @@ impl Engine {
     }
 
     /// The same for those of the rows that need no disk read.
-    #[doc(hidden)]
     pub fn fetch_cached(&self, keys: &RowKeys) {
         keys.by_family(|family, keys| {
             fetch(&self.0.db, &self.0.cached_reads, &self.0.rows, family, keys);
@@ -46,13 +44,11 @@ impl Engine {
     }
 
     /// A watch without keys.
-    #[doc(hidden)]
     pub fn watch_keys(&self) -> KeyWatch {
         KeyWatch::new(Arc::clone(&self.0.rows.watches))
     }
 
     /// What the row cache knows of a row. It counts neither as a look-up nor as a use.
-    #[doc(hidden)]
     pub fn peek(&self, family: Family, key: &[u8]) -> Option<Option<Slice<'_>>> {
         self.0.rows.peek(family, key).map(|found| found.map(Slice::of_row))
     }

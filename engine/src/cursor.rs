@@ -113,7 +113,6 @@ impl<'a> Cursor<'a> {
 
     /// Brings the first rows of its range into the cache, which must be in one collection. What
     /// fails here fails again for whoever reads them.
-    #[doc(hidden)]
     pub fn read_ahead(mut self) {
         self.stored.admit();
         let _ = self.next_stored();

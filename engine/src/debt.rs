@@ -32,7 +32,6 @@ pub struct Debt {
 
 impl Engine {
     /// The current debt. A failed or full store has none, because waiting would not help.
-    #[doc(hidden)]
     pub fn debt(&self) -> Debt {
         if self.0.health.has_failed() || self.0.health.has_stuck_rows() {
             return Debt::default();
@@ -46,7 +45,6 @@ impl Engine {
     }
 
     /// About how many deadlines of keys and fields were added and removed since the store opened.
-    #[doc(hidden)]
     pub fn deadline_counts(&self) -> (u64, u64) {
         let Deadlines { added, removed } = &self.0.rows.deadlines;
         (added.load(Ordering::Relaxed), removed.load(Ordering::Relaxed))

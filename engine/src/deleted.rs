@@ -97,7 +97,6 @@ pub(crate) fn count_tombstone() {
 
 /// How many tombstones the scans of this thread have skipped one by one, in RocksDB, in the row
 /// cache and in overlays. Only the difference between two calls has a meaning.
-#[doc(hidden)]
 pub fn tombstones_skipped() -> u64 {
     let in_rocksdb = PERF.try_with(|perf| perf.metric(PerfMetric::InternalDeleteSkippedCount));
     SKIPPED.get().wrapping_add(in_rocksdb.unwrap_or(0))

@@ -224,7 +224,6 @@ impl Engine {
     }
 
     /// The same, with room for about this many bytes.
-    #[doc(hidden)]
     pub fn sized_log_batch(&self, bytes: usize) -> LogBatch {
         LogBatch::sized(Arc::clone(&self.0.db), bytes)
     }

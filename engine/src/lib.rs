@@ -60,7 +60,6 @@
 //! | [`identity`], `maintenance`, `size`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
 //! | `debt` | postponed work, for flow control |
 //! | `live_share`, [`reclaim`] | giving back the space of deleted data |
-//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # Example
 //!
@@ -85,20 +84,16 @@
 //! filter orphans: versions and Region clocks. It has two threads of its own. One brings rows into
 //! RocksDB, and the other compacts while space is short. RocksDB's do the other background work.
 
-#[doc(hidden)]
 pub mod backlog;
 mod ballast;
 mod batch;
 mod budget;
 mod budgeted_read;
 mod cached_read;
-#[doc(hidden)]
 pub mod changed;
-mod compat;
 mod copy;
 mod cursor;
 mod db;
-#[doc(hidden)]
 pub mod debt;
 mod deleted;
 pub mod digest;
@@ -119,7 +114,6 @@ pub mod identity;
 mod length;
 mod level0;
 mod live_share;
-#[doc(hidden)]
 pub mod lock_index;
 #[cfg(test)]
 #[path = "../tests/it/log_bytes.rs"]
@@ -133,22 +127,18 @@ pub mod orphans;
 mod overlay;
 mod padding;
 mod per_family;
-#[doc(hidden)]
 pub mod permissions;
 mod range;
 mod read;
-#[doc(hidden)]
 pub mod read_pool;
 mod read_probe;
 pub mod readers;
 pub mod reclaim;
 pub mod recovery;
-#[doc(hidden)]
 pub mod reserve;
 mod row_writes;
 pub mod rows;
 mod scan;
-#[doc(hidden)]
 pub mod simulation;
 mod size;
 mod snapshot;
@@ -162,38 +152,29 @@ mod stored;
 mod synced;
 pub mod transfer;
 pub mod wal;
-#[doc(hidden)]
 pub mod watches;
 
 pub use batch::{Batch, LogBatch};
 pub use budget::ReadBudget;
 pub use budgeted_read::BudgetedRead;
-#[doc(hidden)]
 pub use cached_read::CachedRead;
-pub use compat::*;
 pub use copy::copy_stopped;
 pub use cursor::Cursor;
-#[doc(hidden)]
 pub use deleted::tombstones_skipped;
 pub use digest::{Digest, FrozenEngine};
-#[doc(hidden)]
 pub use dry_read::DryRead;
 pub use engine::{Durability, Engine};
 pub use error::{Action, EngineError, Result};
 pub use fetch::RowKeys;
-#[doc(hidden)]
 pub use foreign::ForeignRows;
 pub use health::Health;
 pub use options::{DamagedLog, Options};
 pub use orphans::{OrphanGuard, OrphanStats};
-#[doc(hidden)]
 pub use overlay::Unapplied;
 pub use overlay::{Overlay, Savepoint};
 pub use range::{Direction, KeyRange};
-#[doc(hidden)]
 pub use read::region_locks;
 pub use read::{Read, Slice};
-#[doc(hidden)]
 pub use row_writes::RowWrites;
 pub use rows::RowStats;
 pub use size::Compression;

@@ -31,8 +31,6 @@ pub struct Options {
     pub dirty_bytes: usize,
     /// Rows in memory together, those included, at most.
     pub row_bytes: usize,
-    /// Has no effect: rows are evicted only beyond `row_bytes`.
-    pub first_row_bytes: usize,
     /// Write-ahead log that may have to be replayed after a crash. It bounds the time to restart.
     pub max_wal_bytes: u64,
     /// The write rate limit of flushes and compactions, and separately of write-behind. From 2 GiB
@@ -57,7 +55,6 @@ impl Default for Options {
             memtable_bytes: 64 * MIB,
             dirty_bytes: 64 * MIB,
             row_bytes: 128 * MIB,
-            first_row_bytes: 88 * MIB,
             max_wal_bytes: 128 << 20,
             background_bytes_per_second: NonZeroU64::new(128 << 20),
             background_jobs: 2,

@@ -58,7 +58,6 @@ pub struct Overlay<'a> {
 }
 
 /// The rows that a series of overlays has written.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct Unapplied {
     families: BTreeMap<Family, Rows>,
@@ -111,7 +110,6 @@ impl<'a> Overlay<'a> {
     }
 
     /// An overlay that also shows the writes of earlier ones. `base` may have any prefix of them.
-    #[doc(hidden)]
     #[must_use]
     pub fn after(base: Snapshot<'a>, Unapplied { families, serial }: Unapplied) -> Overlay<'a> {
         let (now, saved) = (Savepoint { serial, ..Savepoint::default() }, AtomicUsize::new(serial));
@@ -133,20 +131,17 @@ impl<'a> Overlay<'a> {
     }
 
     /// Makes it read these rows in place of its snapshot.
-    #[doc(hidden)]
     pub fn redirect(&mut self, rows: &'a dyn ForeignRows) {
         self.foreign = Some(rows);
     }
 
     /// Its writes, and those of earlier overlays.
-    #[doc(hidden)]
     #[must_use]
     pub fn into_unapplied(self) -> Unapplied {
         Unapplied { families: self.families, serial: self.now.serial }
     }
 
     /// Its own writes.
-    #[doc(hidden)]
     #[must_use]
     pub fn writes(&self) -> RowWrites {
         let mut writes = RowWrites::default();
@@ -159,7 +154,6 @@ impl<'a> Overlay<'a> {
     }
 
     /// Promises that the snapshot has no rows of collections with these versions.
-    #[doc(hidden)]
     pub fn set_new_versions(&mut self, versions: Range<u64>) {
         self.new_versions = versions;
     }
@@ -193,7 +187,6 @@ impl<'a> Overlay<'a> {
     }
 
     /// What [`Batch::metered`](crate::Batch::metered) would show after the same writes.
-    #[doc(hidden)]
     #[must_use]
     pub fn metered(&self) -> usize {
         self.now.metered
@@ -208,7 +201,6 @@ impl<'a> Overlay<'a> {
 
     /// Gives up all savepoints after `outer`, and frees the values that only `inner` and later ones
     /// need. It takes time in proportion to the writes since `inner`.
-    #[doc(hidden)]
     pub fn release(&mut self, outer: Savepoint, inner: Savepoint) {
         let unneeded = |undo: &mut Undo| !is_needed(undo.before.as_ref(), outer.serial);
         let first = self.first_undo(inner);

@@ -98,30 +98,7 @@ pub trait Read {
     /// A damaged or unreadable file. Most surface only when the cursor moves.
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>>;
 
-    /// Shows the values of some rows, in the order of their keys, if memory has all of them. False:
-    /// it has not, or this read cannot tell; then walk, and what was shown does not count.
-    ///
-    /// `keys` are `len` bytes each, one behind the other.
-    ///
-    /// # Errors
-    /// [`crate::EngineError::BudgetExceeded`] from a [`crate::BudgetedRead`].
-    fn get_cached(
-        &self,
-        _family: Family,
-        _keys: &[u8],
-        _len: usize,
-        _show: &mut dyn FnMut(&[u8]),
-    ) -> Result<bool> {
-        Ok(false)
-    }
-
-    /// Keeps a row in memory that a walk of this read has found, for the next
-    /// [`get_cached`](Read::get_cached). On its own, a walk keeps only rows that are walked
-    /// repeatedly.
-    fn keep(&self, _family: Family, _key: &[u8], _value: &[u8]) {}
-
     /// False if no key of a slot is locked in this state, which spares the look-up of a lock.
-    #[doc(hidden)]
     fn may_be_locked(&self, _slot: u16) -> bool {
         true
     }
@@ -130,7 +107,6 @@ pub trait Read {
     ///
     /// # Errors
     /// As [`Read::expect_rows`].
-    #[doc(hidden)]
     fn charge_element(&self, _bytes: usize) -> Result<()> {
         Ok(())
     }
@@ -146,7 +122,6 @@ pub trait Read {
 }
 
 /// The keys of the Region locks that begin with a prefix.
-#[doc(hidden)]
 pub fn region_locks(read: &dyn Read, prefix: &[u8]) -> Result<Vec<Bytes>> {
     let mut keys = Vec::new();
     if read.may_be_locked(ANY_REGION) {

@@ -54,7 +54,6 @@ impl<'a> Snapshot<'a> {
     }
 
     /// The last write that it sees.
-    #[doc(hidden)]
     pub fn last_write(&self) -> u64 {
         self.open.at
     }
@@ -126,21 +125,6 @@ impl Read for Snapshot<'_> {
 
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
         Ok(self.cursor_with(family, range, direction, Caching::Fill))
-    }
-
-    fn get_cached(
-        &self,
-        family: Family,
-        keys: &[u8],
-        len: usize,
-        show: &mut dyn FnMut(&[u8]),
-    ) -> Result<bool> {
-        let get = |key| self.rows.get(family, key, self.open.at).flatten();
-        Ok(keys.chunks_exact(len.max(1)).all(|key| get(key).map(|value| show(&value)).is_some()))
-    }
-
-    fn keep(&self, family: Family, key: &[u8], value: &[u8]) {
-        self.rows.keep(family, key, Some(value), self.open.at);
     }
 }
 

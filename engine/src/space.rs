@@ -106,19 +106,16 @@ impl Engine {
     }
 
     /// Bytes of the dirty rows, which will take space soon.
-    #[doc(hidden)]
     pub fn unwritten_bytes(&self) -> u64 {
         self.0.rows.dirty_bytes() as u64
     }
 
     /// What the last call of [`Engine::space`] found. No system call.
-    #[doc(hidden)]
     pub fn shortage(&self) -> Shortage {
         self.0.health.shortage.load(Ordering::Relaxed).into()
     }
 
     /// The most bytes of a temporary file, or of all Raft logs, for which a small reserve has room.
-    #[doc(hidden)]
     pub fn max_file_bytes(&self) -> u64 {
         self.0.small_disk.map_or(u64::MAX, |it| it.file_bytes)
     }

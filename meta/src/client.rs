@@ -24,7 +24,6 @@ use futures_util::future::join_all;
 use neokv_encoding::catalog::Catalog;
 use neokv_encoding::region::Descriptor;
 use neokv_net::SlowLookup;
-#[doc(hidden)]
 pub use neokv_raftstore::Backoff;
 pub use neokv_raftstore::transport::grpc::{ClusterSecret, TlsFiles};
 use neokv_raftstore::transport::grpc::{Credentials, StoreTools};
@@ -92,14 +91,12 @@ impl Client {
     }
 
     /// The same client, whose changes are recorded under this name in the audit trail.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_caller(self, caller: String) -> Client {
         Client { caller, ..self }
     }
 
     /// The same client, for a store whose clients may use keys of different slots together.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_cross_slot(self, is_cross_slot: bool) -> Client {
         Client { is_cross_slot, ..self }
@@ -203,7 +200,6 @@ impl Client {
     /// # Errors
     ///
     /// [`MetaError`]. A retry does no harm.
-    #[doc(hidden)]
     pub async fn catalog(
         &self,
         cluster: u64,
@@ -219,7 +215,6 @@ impl Client {
     /// # Errors
     ///
     /// [`MetaError`]; [`MetaError::Unknown`] if the change may have been made.
-    #[doc(hidden)]
     pub async fn replace_catalog(
         &self,
         cluster: u64,

@@ -28,10 +28,8 @@ use crate::client::is_loopback;
 use crate::cluster::{Reshaping, Settings};
 use crate::service::Wishes;
 
-#[doc(hidden)]
-pub use load::{Observe, load_all};
 pub use load::{Request, command, file_key, load};
-pub use options::{Config, FORMER_VARIABLES};
+pub use options::{Config, FORMER_VARIABLES, Listen};
 
 /// A meta server and its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +56,11 @@ impl FromStr for Member {
 }
 
 impl Config {
+    /// Whether each log line is a JSON object.
+    pub fn logs_json(&self) -> bool {
+        self.log_format.eq_ignore_ascii_case("json")
+    }
+
     /// Checks that the options are consistent with each other.
     ///
     /// # Errors

@@ -121,11 +121,9 @@ mod lag;
 pub mod leases;
 pub mod machine;
 mod marks;
-#[doc(hidden)]
 pub mod measure;
 mod meters;
 pub mod node;
-#[doc(hidden)]
 pub mod observe;
 pub mod operator;
 pub mod placement;
@@ -135,7 +133,6 @@ pub mod records;
 pub mod registry;
 pub mod reports;
 pub mod rules;
-#[doc(hidden)]
 pub mod secret;
 pub mod service;
 mod silence;

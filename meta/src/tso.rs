@@ -130,7 +130,6 @@ impl Tso {
 }
 
 /// What a request gets, and what must be saved before it gets it.
-#[doc(hidden)]
 #[derive(Debug, PartialEq, Eq)]
 pub struct Plan {
     /// Its first timestamp.
@@ -143,7 +142,6 @@ pub struct Plan {
 
 /// `next`: the first timestamp that was not given out of a window that is ours. Without it those of
 /// another leader may reach up to the saved bound.
-#[doc(hidden)]
 pub fn plan(next: Option<u64>, until_ms: u64, now_ms: u64, count: u64) -> Option<Plan> {
     let not_before = match next {
         Some(next) => next,

@@ -31,7 +31,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
 }
 
 /// Tokio's function of this name. A simulation runs `work` on a simulated thread.
-#[doc(hidden)]
 pub fn spawn_blocking<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
     work: F,
 ) -> impl Future<Output = Result<T, JoinError>> + Unpin + Send + use<T, F> {
@@ -74,7 +73,6 @@ async fn simulated(simulator: &dyn Simulator, work: Work) -> Erased {
 }
 
 /// Waits for a future on a thread that may block. `None` only in a simulation, if it never ends.
-#[doc(hidden)]
 pub fn block_on<T>(runtime: &Handle, future: impl Future<Output = T>) -> Option<T> {
     if !simulation::is_active() {
         return Some(runtime.block_on(future));
@@ -92,7 +90,6 @@ pub fn block_on<T>(runtime: &Handle, future: impl Future<Output = T>) -> Option<
 }
 
 /// Marks a place at which a simulation may delay a task.
-#[doc(hidden)]
 #[inline]
 pub async fn delay_at(place: Place) {
     if let Some(delay) = simulation::simulator().map(|it| it.delay(place))

@@ -49,7 +49,6 @@ pub trait Evaluator<M: StateMachine>: Send + Sync + 'static {
     /// empty then. An evaluator that returns one may also get commands that do not need it, except
     /// those that must be [alone](StateMachine::alone). One that may take long lets reads
     /// overtake it.
-    #[doc(hidden)]
     fn evaluate_after(
         &self,
         cx: &EvaluationContext,
@@ -63,7 +62,6 @@ pub trait Evaluator<M: StateMachine>: Send + Sync + 'static {
 }
 
 /// The state of a Region once the entries in flight are applied.
-#[doc(hidden)]
 pub struct Projection {
     /// The Region's clock.
     pub clock: u64,

@@ -238,13 +238,11 @@ impl Fence {
 
     /// The witnesses without which this store does not vote in their Regions, as entries without a
     /// mark.
-    #[doc(hidden)]
     pub fn awaited(&self) -> Vec<StoreMark> {
         self.awaited.lock().iter().map(|store| StoreMark { store: *store, mark: None }).collect()
     }
 
     /// Stops waiting for witnesses that have left the cluster.
-    #[doc(hidden)]
     pub fn retain_awaited(&self, is_member: impl Fn(u64) -> bool) {
         self.awaited.lock().retain(|store| is_member(*store));
     }
@@ -252,7 +250,6 @@ impl Fence {
     /// Adds stores that this one works with while the meta servers do not answer. They stay when
     /// they fall silent, because they may return after a copy is taken. Returns whether any is new;
     /// then [`save`](Self::save) soon.
-    #[doc(hidden)]
     pub fn add_unreported(&self, stores: impl IntoIterator<Item = u64>) -> bool {
         let mut unreported = self.unreported.lock();
         let before = unreported.stores.len();
@@ -264,7 +261,6 @@ impl Fence {
     }
 
     /// The meta servers have answered. Returns whether they had not; then save soon.
-    #[doc(hidden)]
     pub fn clear_unreported(&self) -> bool {
         !std::mem::take(&mut *self.unreported.lock()).stores.is_empty()
     }

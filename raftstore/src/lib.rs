@@ -88,7 +88,6 @@
 //! | `reconcile` | replicas that the routes give to a store, or take from it |
 //! | `open` | how a store opens |
 //! | `replay` | what a start applies, for tools |
-//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # Example
 //!
@@ -107,18 +106,15 @@ mod backoff;
 mod blocking;
 mod changes;
 pub mod clock;
-mod compat;
 mod config;
 pub(crate) mod digest;
 mod error;
 mod evaluator;
 pub mod fence;
-#[doc(hidden)]
 pub mod flow;
 pub(crate) mod group;
 pub mod inspection;
 mod level;
-#[doc(hidden)]
 pub mod loader;
 pub(crate) mod log;
 mod machine;
@@ -147,40 +143,29 @@ pub(crate) mod snapshot;
 mod space;
 pub mod state_file;
 mod store;
-#[doc(hidden)]
 pub mod task;
 pub mod transport;
 pub(crate) mod types;
 
-#[doc(hidden)]
 pub use attachments::Attachments;
-#[doc(hidden)]
 pub use backoff::Backoff;
-#[doc(hidden)]
 pub use blocking::{block_on, delay_at, spawn_blocking};
-#[doc(hidden)]
 pub use changes::{ChangeFeed, DataChange};
 pub use clock::Clock;
-pub use compat::*;
 pub use config::{Config, Execution, FatalError, FatalHook, SyncMode};
 pub use error::{Action, ProposeError, ReadError, StoreError};
-#[doc(hidden)]
 pub use evaluator::Projection;
 pub use evaluator::{Evaluation, EvaluationContext, Evaluator};
 pub use level::ActiveLevel;
-#[doc(hidden)]
 pub use machine::RegionEvent;
 pub use machine::{ApplyContext, ApplyError, Leadership, Outcome, Stamp, StateMachine};
 pub use operation::lifecycle::record_restored;
 pub use operation::split::SplitPlan;
-#[doc(hidden)]
 pub use overtaking::Overtaking;
 pub use propose::{Caller, Done, Progress};
 pub use random::SplitMix64;
 pub use read::ReadPoint;
-#[doc(hidden)]
 pub use reconcile::reconcile;
-#[doc(hidden)]
 pub use region::Trouble;
 pub use region::{Region, Role, Status};
 pub use replay::{Replayed, replay};

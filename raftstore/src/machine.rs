@@ -82,7 +82,6 @@ pub enum Leadership {
 }
 
 /// What has happened to a Region, for [`StateMachine::adapt`].
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RegionEvent {
     /// It has kept the first range, and a new Region has the second.
@@ -154,7 +153,6 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Adds the loads that bring this command's rows into memory. Apply waits for them while the
     /// disk is slow, but must not depend on them.
-    #[doc(hidden)]
     fn add_loads(&self, command: &Self::Command, plan: &mut crate::loader::Plan<'_>) {
         let _ = command;
         plan.add_hit();
@@ -166,19 +164,16 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Adapts the rows that the machine keeps per Region, in the write of an entry that changes the
     /// Region itself. The laws of apply hold.
-    #[doc(hidden)]
     fn adapt(&self, _batch: &mut Batch<'_>, _to: RegionEvent) -> Result<(), ApplyError> {
         Ok(())
     }
 
     /// Whether a full queue takes this command all the same, because others wait for it.
-    #[doc(hidden)]
     fn is_urgent(&self, _command: &Self::Command) -> bool {
         false
     }
 
     /// Whether a Region in this state may be part of a cut: it owes no writes to other Regions.
-    #[doc(hidden)]
     fn is_settled(&self, _state: &dyn neokv_engine::Read, _slots: SlotRange) -> bool {
         true
     }
@@ -236,10 +231,8 @@ pub struct ApplyContext<'e, P = ()> {
     pub pending: P,
     /// Where the machine lists what it changes, while the store has an observer. Nothing else that
     /// it does may depend on this.
-    #[doc(hidden)]
     pub changes: Option<Vec<DataChange>>,
     /// The rows that this entry writes if it takes effect, if this replica has evaluated it.
-    #[doc(hidden)]
     pub evaluated: Option<Arc<RowWrites>>,
     pub(crate) fresh: bool,
     pub(crate) sealed: bool,

@@ -277,10 +277,6 @@ pub(crate) fn purged() {
     metrics::counter!(PURGES).increment(1);
 }
 
-/// Former name of `neokv_raftstore::metrics::MetricKind`.
-#[deprecated(note = "use `neokv_raftstore::metrics::MetricKind`")]
-pub type Kind = MetricKind;
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

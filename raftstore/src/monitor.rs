@@ -206,7 +206,6 @@ impl Monitor {
 
     /// How far this store's clock is ahead of the clocks that answered lately; negative: behind.
     /// It is their median, and of two the nearer one, so one wrong clock accuses no other.
-    #[doc(hidden)]
     pub fn median_offset_ms(&self) -> i64 {
         let mut offsets: Vec<i64> = self.state.lock().samples().map(|it| it.offset_ms).collect();
         offsets.sort_unstable_by_key(|offset| offset.unsigned_abs());

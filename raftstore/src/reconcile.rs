@@ -38,7 +38,6 @@ enum Change<'r> {
 /// Creates the replicas that the `routed` descriptors give to a store, and removes those that they
 /// no longer count. `is_merged` is as for [`Store::destroy_merged`]. To be called again and again:
 /// what does not succeed is left for the next time.
-#[doc(hidden)]
 pub async fn reconcile<M: StateMachine>(
     store: &Store<M>,
     routed: &[Descriptor],

@@ -11,12 +11,8 @@
 //! | [`tenants`] | each namespace's share of threads and memory |
 
 pub(crate) mod acl;
-#[doc(hidden)]
 pub mod databases;
-#[doc(hidden)]
 pub mod password;
-#[doc(hidden)]
 pub mod quota;
-#[doc(hidden)]
 pub mod schema;
 pub(crate) mod tenants;

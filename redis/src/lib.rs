@@ -28,26 +28,24 @@
 //! | [`config`] | the options |
 //! | [`process`] | the process and its machine: exit, signals, logs, time, memory and disk space |
 //! | [`catalog`] | settings, users and function libraries, for all stores and later starts |
-//! | `access` | who may come in, which keys that client sees, and how much it may do |
+//! | [`access`] | who may come in, which keys that client sees, and how much it may do |
 //! | [`clients`] | all connections, and their channels |
 //! | [`peers`] | the other stores and their Regions, and the messages between stores |
 //! | [`session`] | the state of one connection, and the keys that clients cache |
-//! | `state` | what connections and the evaluator share: scripts, counters, the feed |
+//! | [`state`] | what connections and the evaluator share: scripts, counters, the feed |
 //! | [`command`] | the command table, and the commands about the connection or the process |
 //! | [`evaluate`] | what the leader runs before it proposes |
 //! | [`server`] | sockets: from bytes to commands, and the way of these to their leaders |
 //! | [`node`] | all of them together, opened and stopped in order; expiry and metrics |
 //! | [`cluster`] | a node that is one store of several |
 //! | [`programs`] | `neokv` and `neostore`, from the command line to the exit code |
-//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! Commands know neither the server nor the node: what they see is a [`View`](keyspace::View), a
-//! [`Tx`](keyspace::Tx) or a [`Host`](host::Host). What a log entry does is a pure function of the
+//! [`Tx`](keyspace::Tx) or a [`Host`](state::host::Host). What a log entry does is a pure function of the
 //! state and the entry: no clock, no random source, no address of this process enters it.
 
-mod compat;
-
-mod access;
+#[doc(hidden)]
+pub mod access;
 #[doc(hidden)]
 pub mod catalog;
 #[doc(hidden)]
@@ -69,25 +67,8 @@ pub mod programs;
 pub mod server;
 #[doc(hidden)]
 pub mod session;
-mod state;
-
-// The released paths of modules that are in groups now.
 #[doc(hidden)]
-pub use access::{databases, password, quota, schema};
-#[doc(hidden)]
-pub use catalog::fence;
-#[doc(hidden)]
-pub use clients::pubsub;
-#[doc(hidden)]
-pub use node::{cleaner, metrics, replay};
-#[doc(hidden)]
-pub use peers::{notice, topology};
-#[doc(hidden)]
-pub use process::{clock, disk, identity};
-#[doc(hidden)]
-pub use programs::launch;
-#[doc(hidden)]
-pub use state::{admin, facts, host, scripts, services, stats};
+pub mod state;
 
 #[doc(hidden)]
 pub use neokv_commands::{error, keyspace, machine, namespace, number, stable_hash};

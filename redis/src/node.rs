@@ -18,7 +18,6 @@
 //! therefore never delays a heartbeat. A node that stands alone sends none, and lets Raft's thread
 //! do short work that may wait for the disk.
 
-#[doc(hidden)]
 pub mod cleaner;
 pub mod deployment;
 pub mod directory;
@@ -27,9 +26,7 @@ mod greeting;
 mod health;
 mod home;
 mod last_run;
-#[doc(hidden)]
 pub mod metrics;
-#[doc(hidden)]
 pub mod replay;
 mod resources;
 mod sentinel;
@@ -63,18 +60,18 @@ use crate::access::databases::Order;
 use crate::catalog::CatalogFile;
 use crate::catalog::timestamps::LocalOracle;
 use crate::command::info;
-pub use crate::compat::node::*;
 use crate::config::{Config, Settings, Source};
 use crate::machine::{Bounds, RedisMachine};
 use crate::process::disk::{DiskGuard, Watcher};
 use crate::process::identity::NodeIdentity;
 use crate::process::memory_limit::memory_limit;
 use crate::server::blocking::park;
+use crate::server::connection::tls;
 use crate::server::execution::{indexer, last_save, save};
 use crate::server::feed::{keeper, poller};
 use crate::server::spanning::sweeper;
 use crate::server::tracking::feeds;
-use crate::server::{Context, ContextSource, Ports, Server, Threads, report, search, tls};
+use crate::server::{Context, ContextSource, Ports, Server, Threads, report, search};
 use crate::state::facts::Facts;
 
 /// How often the node checks whether a Region has failed.
@@ -240,7 +237,7 @@ impl Node {
             server.stop(GRACE).await;
             return Err(NodeError::SentinelPort(error));
         }
-        if let Some(path) = self.context.settings.options().unixsocket
+        if let Some(path) = self.context.settings.config.unixsocket.clone()
             && let Err(source) = server.listen_unix(&path).await
         {
             server.stop(GRACE).await;

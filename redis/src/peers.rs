@@ -153,12 +153,8 @@ impl Peers {
         }
     }
 
-    /// Adds a notice to the streams of all other stores.
-    pub fn send_all(&self, notice: &Notice) {
-        self.send_awaited(notice, None);
-    }
-
-    /// Like [`Peers::send_all`]. With a namespace, [`Peers::acknowledged`] waits for the notice.
+    /// Adds a notice to the streams of all other stores. With a namespace,
+    /// [`Peers::acknowledged`] waits for it.
     pub(crate) fn send_awaited(&self, notice: &Notice, namespace: Option<u32>) {
         if let Some(cluster) = &self.cluster {
             let owner = match notice {
@@ -346,15 +342,13 @@ async fn keep_alive(cluster: Weak<Cluster>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::notice::Batch;
 
     #[test]
     fn a_repeated_notice_is_skipped_and_a_lost_one_is_noticed() {
         let peers = Peers::default();
-        let receive = |run, first: u64, count| {
-            let notices = (first..first + count).map(|token| Notice::Unwatch { token }).collect();
-            let (new, has_gap) = peers.receive(Batch { sender: 1, run, first, notices });
-            (new.len(), has_gap)
+        let receive = |run, first: u64, count: usize| {
+            let arrival = peers.arrive(rpc::Position { sender: 1, run, number: first }, count);
+            (count - arrival.seen, arrival.has_gap)
         };
         assert_eq!(receive(7, 5, 2), (2, false), "this store has just started");
         assert_eq!(receive(7, 5, 2), (0, false));

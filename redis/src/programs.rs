@@ -3,8 +3,7 @@
 //! They are here and not in `bin` because a future is compiled in the crate that polls it: each
 //! program would compile the whole server again. [`launch`] tells how a process starts and exits.
 
-#[doc(hidden)]
-pub mod launch;
+pub(crate) mod launch;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -59,7 +58,6 @@ async fn serve_standalone(settings: Settings) -> Result<(), NodeError> {
 }
 
 /// [`serve_in_cluster`], compiled in this crate and not in the caller's.
-#[doc(hidden)]
 #[inline(never)]
 pub fn serve_in_cluster_boxed(settings: Settings) -> BoxFuture<'static, Result<(), NodeError>> {
     Box::pin(serve_in_cluster(settings))
@@ -67,8 +65,7 @@ pub fn serve_in_cluster_boxed(settings: Settings) -> BoxFuture<'static, Result<(
 
 /// Serves until a signal asks for a clean stop, or the directory is found stale. A Region that has
 /// failed is no reason to end: the others have replicas of it.
-#[doc(hidden)]
-pub async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeError> {
+pub(crate) async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeError> {
     // A store that has lost synced writes is stale by definition, so that needs both options.
     if !settings.config.trust_directory {
         settings.config.damaged_log = DamagedLog::Refuse;

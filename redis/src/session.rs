@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use neokv_commands::command::declare::{CommandSpec, Role};
+use neokv_commands::command::declare::{Command, Role};
 use neokv_raftstore::SplitMix64;
 use neokv_resp::{Protocol, Reply};
 use parking_lot::Mutex;
@@ -247,8 +247,8 @@ impl Session {
     }
 
     /// Whether a command waits for EXEC, if a transaction is open.
-    pub(crate) fn is_queueable(command: &CommandSpec) -> bool {
-        TransactionCommand::of_spec(command).is_none() && !command.is(Role::Resets)
+    pub(crate) fn is_queueable(command: &Command) -> bool {
+        TransactionCommand::of(command).is_none() && !command.is(Role::Resets)
     }
 
     /// Gives up all watches.

@@ -8,7 +8,6 @@
 //! | [`gate`], [`refusals`], [`relays`] | SWAPDB's gate; refusals across Regions; waits on other stores |
 //! | [`search_cursors`], [`search`] | the cursors of aggregations; this store's search indexes |
 //! | [`search_pins`] | the states that searches keep between their rounds |
-//! | [`shared`] | the one private struct that holds these, and all new state |
 //! | [`admin`] | the slow log, pauses, and the request to stop |
 //! | [`stats`], [`facts`] | counters, and what INFO tells |
 //! | [`scripts`] | cached and running scripts |
@@ -16,24 +15,17 @@
 //! | [`services`] | all of these together |
 //! | [`host`] | the process as commands about the connection see it |
 
-#[doc(hidden)]
 pub mod admin;
-#[doc(hidden)]
 pub mod facts;
 pub(crate) mod feed;
 mod gate;
-#[doc(hidden)]
 pub mod host;
 pub(crate) mod index_queue;
 mod refusals;
 pub(crate) mod relays;
-#[doc(hidden)]
 pub mod scripts;
 pub(crate) mod search;
 mod search_cursors;
 pub(crate) mod search_pins;
-#[doc(hidden)]
 pub mod services;
-pub(crate) mod shared;
-#[doc(hidden)]
 pub mod stats;

@@ -28,7 +28,6 @@ pub struct Sample {
     /// By store. A store that did not answer is absent.
     pub metrics: BTreeMap<u64, Metrics>,
     /// The read pools, by store.
-    #[doc(hidden)]
     pub reads: BTreeMap<u64, DiskReads>,
     /// Stores that are being drained or whose leaders are evicted, with a word for that state.
     pub states: BTreeMap<u64, &'static str>,
@@ -39,7 +38,6 @@ pub struct Sample {
     /// Problems of the meta servers, and those that they know of, a sentence each.
     pub warnings: Vec<String>,
     /// What the verdict on the health needs.
-    #[doc(hidden)]
     pub signs: Signs,
 }
 

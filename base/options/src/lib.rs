@@ -32,11 +32,9 @@
 //! Try `cargo run -p neokv-options --example parse -- 1h30m 1.5gb`.
 
 mod file;
-#[doc(hidden)]
 pub mod loader;
 mod path;
 mod secret;
-#[doc(hidden)]
 pub mod table;
 mod value;
 

@@ -72,7 +72,6 @@ pub fn read_secret(path: &Path) -> Result<String, SecretError> {
 ///
 /// # Errors
 /// The file is unreadable, too large, not UTF-8, blank, or has a comment or more than two lines.
-#[doc(hidden)]
 pub fn read_secret_pair(path: &Path) -> Result<(String, Option<String>), SecretError> {
     let text = read_text(path, MAX_SECRET_BYTES).map_err(|error| match error {
         ReadError::Io(error) => SecretError::Io(error),
@@ -94,7 +93,6 @@ pub fn read_secret_pair(path: &Path) -> Result<(String, Option<String>), SecretE
 }
 
 /// Whether a secret starts or ends with whitespace, which its owner has probably not noticed.
-#[doc(hidden)]
 #[must_use]
 pub fn has_outer_whitespace(secret: &str) -> bool {
     secret.trim() != secret

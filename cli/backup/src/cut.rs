@@ -201,7 +201,7 @@ fn of_standalone(target: &dyn Target) -> Result<Cut, BackupError> {
                 let hint = "start the server, which finishes it within seconds; then retry";
                 return Err(no_cut(target, UNFINISHED.into(), hint));
             }
-            let order = neokv_redis::databases::swapped_order(target.dir());
+            let order = neokv_redis::access::databases::swapped_order(target.dir());
             (source, order.map_err(|why| BackupError::local("read the database order", why))?)
         }
     };

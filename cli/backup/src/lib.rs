@@ -37,51 +37,34 @@
 //! | `preflight` | whether a cluster can take a backup |
 //! | `standalone`, `cluster` | restoring into a directory, and into a cluster |
 
-#[doc(hidden)]
 pub mod archive;
 mod boundary;
-#[doc(hidden)]
 pub mod catalog;
 mod chain;
 mod checkpoint;
-#[doc(hidden)]
 pub mod cluster;
-#[doc(hidden)]
 pub mod create;
-#[doc(hidden)]
 pub mod cut;
-#[doc(hidden)]
 pub mod error;
-#[doc(hidden)]
 pub mod feed;
 mod fetch;
-#[doc(hidden)]
 pub mod follow;
 mod history;
-#[doc(hidden)]
 pub mod location;
 mod lock;
 mod origin;
-#[doc(hidden)]
 pub mod preflight;
-#[doc(hidden)]
 pub mod progress;
-#[doc(hidden)]
 pub mod prune;
-#[doc(hidden)]
 pub mod replay;
 mod retry;
 mod s3;
 mod segment;
-#[doc(hidden)]
 pub mod snapshot;
-#[doc(hidden)]
 pub mod standalone;
-#[doc(hidden)]
 pub mod target;
 mod upload;
 mod verify;
-#[doc(hidden)]
 pub mod workers;
 
 /// Milliseconds since 1970.

@@ -49,7 +49,9 @@ pub(crate) struct Object {
 /// Whether a directory that does not exist is created.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Access {
+    /// It must exist.
     Existing,
+    /// It is created.
     Create,
     /// Also creates the folders of the archive.
     Archive,

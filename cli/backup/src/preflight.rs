@@ -18,7 +18,7 @@ use neokv_meta::decide::namespaces;
 use neokv_meta::decide::restore::NEXT_PHASE;
 use neokv_meta::ports;
 use neokv_meta::records::{Draft, Records, has_users};
-use neokv_redis::databases::Databases;
+use neokv_redis::access::databases::Databases;
 use neokv_redis::namespace::OPEN_NAMESPACE;
 
 use crate::catalog::{self, Backup};

@@ -74,13 +74,11 @@ pub fn examine(source: &Source) -> Vec<Finding> {
 }
 
 /// How a running server's disk keeps up with the reads that miss memory.
-#[doc(hidden)]
 pub fn disk_reads(server: &str, session: &Session) -> Option<Finding> {
     of_reads(server, &session.metrics_and_load(false).ok()?.1?)
 }
 
 /// The same, from what the server has reported.
-#[doc(hidden)]
 pub fn of_reads(server: &str, reads: &DiskReads) -> Option<Finding> {
     const SECOND: u64 = 1_000_000;
     let DiskReads { commands, missed_commands, wait_us, queued, running, oldest_us, .. } = *reads;

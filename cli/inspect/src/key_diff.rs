@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 
-#[expect(deprecated, reason = "the released path")]
-pub use crate::compat::key_dump::compare;
 use crate::key_dump::{KeyRow, KeyRows, Role};
 
 /// What has become of a row.

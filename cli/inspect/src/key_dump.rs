@@ -35,8 +35,6 @@ use neokv_encoding::stream::Subkey;
 use neokv_encoding::{side, v1};
 use neokv_engine::{Direction, KeyRange};
 
-#[expect(deprecated, reason = "the released path")]
-pub use crate::compat::key_dump::{Group, KeyDump, StoredRow, dump};
 use crate::error::InspectError;
 use crate::meta::is_record;
 use crate::source::Source;
@@ -218,7 +216,6 @@ pub fn read(source: &Source, user: UserKey, limit: usize) -> Result<KeyRows, Ins
 }
 
 /// Like [`read`], with only the rows that are stored.
-#[doc(hidden)]
 pub fn read_stored(source: &Source, user: UserKey, limit: usize) -> Result<KeyRows, InspectError> {
     collect(source, user, limit, true)
 }

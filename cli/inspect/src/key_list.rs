@@ -13,8 +13,6 @@ use neokv_encoding::slot::SlotRange;
 pub use neokv_engine::Direction;
 use neokv_engine::KeyRange;
 
-#[expect(deprecated, reason = "the released path")]
-pub use crate::compat::key_list::{KeyList, KeyQuery, ListedKey, in_batches, list, list_of};
 use crate::error::InspectError;
 use crate::key_dump::KeyState;
 use crate::meta::is_record;
@@ -23,7 +21,6 @@ use crate::source::Source;
 
 /// Which keys to list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct KeySearch {
     /// Only keys of these slots.
     pub slots: SlotRange,

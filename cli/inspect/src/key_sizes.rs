@@ -9,8 +9,6 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::{KeyRecord, KeyType};
 
-#[expect(deprecated, reason = "the released path")]
-pub use crate::compat::key_sizes::{KeySizes, TypeSizes, measure};
 use crate::key_dump::KeyState;
 use crate::key_list::{KeySearch, Observer, Part, walk};
 use crate::meta::is_record;

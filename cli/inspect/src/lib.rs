@@ -50,7 +50,6 @@
 //! | `show` | sizes and users' bytes in messages |
 //! | [`storage`] | answers about files |
 //! | [`verify`], [`doctor`] | answers about what is wrong |
-//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # Promises
 //!
@@ -94,7 +93,6 @@
 //! the formats of [`neokv_encoding`] through the read-only side of [`neokv_engine`].
 
 mod backend;
-mod compat;
 mod copy;
 pub mod doctor;
 pub mod entry;
@@ -107,19 +105,16 @@ pub mod key_sizes;
 pub mod log_diff;
 pub mod meta;
 pub mod online;
-#[doc(hidden)]
 pub mod parts;
 pub mod progress;
 mod proto;
 pub mod raft;
 pub mod records;
-#[doc(hidden)]
 pub mod recover;
 pub mod region;
 pub mod resp;
 pub mod scan;
 pub mod server;
-#[doc(hidden)]
 pub mod show;
 mod slot_stats;
 mod source;
@@ -127,7 +122,6 @@ pub mod storage;
 pub mod store;
 mod stream;
 pub mod timeline;
-#[doc(hidden)]
 pub mod transfer_error;
 pub mod value;
 pub mod verify;

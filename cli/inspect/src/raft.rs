@@ -159,7 +159,6 @@ pub struct Log {
 
 impl Log {
     /// What is wrong with the log and with its entries.
-    #[doc(hidden)]
     pub fn all_problems(&self) -> Vec<String> {
         let of_entries = self.entries.iter().flat_map(|entry| {
             entry.problems.iter().map(|problem| format!("entry {}: {problem}", entry.index))
@@ -227,7 +226,6 @@ pub fn search(
 ///
 /// # Errors
 /// The server gives no answer, or cannot read its log.
-#[doc(hidden)]
 pub fn tail(
     session: &Session,
     region: u64,

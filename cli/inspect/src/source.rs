@@ -125,7 +125,6 @@ impl Source {
     }
 
     /// The engine, if the store's files are read.
-    #[doc(hidden)]
     pub fn engine(&self) -> Option<&Engine> {
         self.backend.engine()
     }

@@ -96,7 +96,6 @@ impl Timeline {
 
     /// One event for each election, split and merge, although every replica records them. The
     /// winner's record of an election counts, and otherwise the earliest.
-    #[doc(hidden)]
     pub fn milestones(&self) -> impl Iterator<Item = &Event> {
         let mut distinct = BTreeMap::new();
         for (_, event) in &self.events {

@@ -19,8 +19,6 @@ use neokv_encoding::metadata::{Element, KeyRecord, KeyType, Packed};
 use neokv_encoding::stream::{self, Id, Subkey};
 use neokv_encoding::{DecodeError, chunk, double, side, v1};
 
-#[expect(deprecated, reason = "the released path")]
-pub use crate::compat::value::{Found, Value, get};
 use crate::error::InspectError;
 use crate::key_dump::{self, KeyRow, KeyRows, KeyState, Role};
 use crate::source::Source;
@@ -79,7 +77,6 @@ pub fn read(source: &Source, user: UserKey, limit: usize) -> Result<KeyValue, In
 }
 
 /// Reads the first elements of a collection, without checking the expiry index.
-#[doc(hidden)]
 pub fn first_elements(
     source: &Source,
     user: UserKey,

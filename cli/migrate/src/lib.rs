@@ -33,40 +33,26 @@
 
 mod aof;
 mod compare;
-#[doc(hidden)]
 pub mod cutover;
-#[doc(hidden)]
 pub mod error;
 mod existing;
-#[doc(hidden)]
 pub mod export;
 mod fence;
 mod file;
 mod follow;
-#[doc(hidden)]
 pub mod import;
 mod library;
-#[doc(hidden)]
 pub mod listing;
-#[doc(hidden)]
 pub mod live;
-#[doc(hidden)]
 pub mod loader;
-#[doc(hidden)]
 pub mod mirror;
-#[doc(hidden)]
 pub mod options;
-#[doc(hidden)]
 pub mod preflight;
-#[doc(hidden)]
 pub mod redis;
 mod search;
-#[doc(hidden)]
 pub mod sender;
 mod slot_map;
-#[doc(hidden)]
 pub mod status;
-#[doc(hidden)]
 pub mod target;
 mod url;
 

@@ -58,9 +58,13 @@ pub(crate) type Visit<'v> = &'v mut dyn FnMut(Element<'_>, Option<u64>) -> Resul
 pub struct Counts {
     /// Including those that were `kept`.
     pub keys: u64,
+    /// Keys that the target had, and still has.
     pub kept: u64,
+    /// Keys that had expired, and were left out.
     pub expired: u64,
+    /// What `--skip-unsupported` has left out.
     pub unsupported: u64,
+    /// Keys that `--database` has left out.
     pub other_databases: u64,
     /// The write commands of an append-only file.
     pub writes: u64,

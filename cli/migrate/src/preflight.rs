@@ -23,7 +23,9 @@ use crate::target::Survey;
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stops {
+    /// `import --follow`.
     Follow,
+    /// `import --cut-over`.
     CutOver,
     /// A warning.
     Nothing,

@@ -4,9 +4,9 @@ use clap::Subcommand;
 use clap_complete::Shell;
 
 use super::{
-    Backup, Bench, Decode, Diagnose, DumpKey, Encode, Explain, GetArgs, Interactive, KeysAction,
-    Meta, Migration, NamespaceAction, Raft, Recover, Region, RestoreArgs, Slot, Storage,
-    StoreAction, TEMPLATE, TimeArgs, Trace, Web,
+    Backup, Bench, Decode, Diagnose, DumpKey, Encode, Explain, Get, Interactive, KeysAction, Meta,
+    Migration, NamespaceAction, Raft, Recover, Region, RestoreArgs, Slot, Storage, StoreAction,
+    TEMPLATE, Time, Trace, Web,
 };
 
 /// The commands.
@@ -45,7 +45,7 @@ Examples:
   neoctl get greeting
   neoctl get user:{42} --limit 0 -o csv
   neoctl --replay get greeting -o raw    raw bytes, from a stopped server")]
-    Get(GetArgs),
+    Get(Get),
     /// Show all rows stored for a key, across column families
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -58,7 +58,7 @@ Examples:
 Examples:
   neoctl time greeting
   neoctl time greeting --at 3    the value and rows written at entry 3")]
-    Time(TimeArgs),
+    Time(Time),
     /// List or follow the changes to keys, from the change journal of running servers
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:

@@ -9,16 +9,6 @@ use super::{TEMPLATE, User, bytes, data_type, number, slot};
 use crate::bytes_input::BytesArg;
 use crate::input;
 
-/// Arguments of `get`.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct GetArgs {
-    #[command(flatten)]
-    pub get: Get,
-    /// Show the full value; otherwise table output stops after 1 MiB
-    #[arg(long)]
-    pub full: bool,
-}
-
 /// What `get` reads.
 #[derive(Clone, Debug, Args)]
 pub struct Get {
@@ -28,6 +18,9 @@ pub struct Get {
     /// Maximum number of elements to show; 0 shows all
     #[arg(long, default_value_t = 100, value_name = "N")]
     pub limit: usize,
+    /// Show the full value; otherwise table output stops after 1 MiB
+    #[arg(long)]
+    pub full: bool,
 }
 
 /// Arguments of `dump-key`.
@@ -44,16 +37,6 @@ pub struct DumpKey {
     pub annotate: Annotate,
 }
 
-/// Arguments of `time`.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct TimeArgs {
-    #[command(flatten)]
-    pub time: Time,
-    /// Show whole commands and values instead of the first 4 KiB (1 MiB for --at)
-    #[arg(long)]
-    pub full: bool,
-}
-
 /// What `time` reads.
 #[derive(Clone, Debug, Args)]
 pub struct Time {
@@ -66,6 +49,9 @@ pub struct Time {
     /// Maximum number of entries to list, keeping the newest; 0 lists all
     #[arg(long, default_value_t = 20, value_name = "N")]
     pub limit: usize,
+    /// Show whole commands and values instead of the first 4 KiB (1 MiB for --at)
+    #[arg(long)]
+    pub full: bool,
 }
 
 /// Which rows are shown byte by byte.
@@ -163,7 +149,7 @@ pub struct EntryAt {
 #[derive(Clone, Debug, Args)]
 pub struct RaftLog {
     /// Only list entries of this kind
-    #[arg(long, alias = "type", value_parser = ["command", "blank", "membership", "admin"])]
+    #[arg(long, value_parser = ["command", "blank", "membership", "admin"])]
     pub kind: Option<String>,
     /// Keep printing entries as they are committed, until Ctrl-C
     #[arg(short, long, conflicts_with_all = ["to", "watch", "replay"])]

@@ -222,7 +222,7 @@ Examples:
 Examples:
   neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop --write
   neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop --new-token --write")]
-    Put(PutArgs),
+    Put(PutNamespace),
     /// Remove a namespace and revoke its token; its keys remain but are inaccessible
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -255,22 +255,15 @@ pub struct PutNamespace {
     /// Give the new namespace the keys that a removed one with its id has left
     #[arg(long)]
     pub reuse_keys: bool,
-}
-
-/// Arguments of `namespace put`.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct PutArgs {
-    #[command(flatten)]
-    pub put: PutNamespace,
     /// File that contains the token; implies --new-token
     #[arg(long, value_name = "FILE", value_parser = secret_file())]
     pub token_file: Option<SecretFile>,
 }
 
-impl PutArgs {
+impl PutNamespace {
     /// Whether an existing namespace gets a new token.
     pub(crate) fn replaces_token(&self) -> bool {
-        self.put.new_token || self.token_file.is_some()
+        self.new_token || self.token_file.is_some()
     }
 }
 

@@ -11,7 +11,7 @@ use std::cell::RefCell;
 
 use neokv_backup::feed::Feed;
 use neokv_inspect::Source;
-use neokv_redis::databases::Databases;
+use neokv_redis::access::databases::Databases;
 
 use self::page::{Batch, Document};
 use self::scan::{Query, Scan};

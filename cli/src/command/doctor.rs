@@ -10,8 +10,9 @@ use neokv_encoding::meta::proto::LineageFile;
 use neokv_inspect::Source;
 use neokv_inspect::doctor::{self, Finding, Severity};
 use neokv_inspect::online::Session;
+use neokv_redis::access::databases;
+use neokv_redis::catalog;
 use neokv_redis::cluster::kept::KeptFile;
-use neokv_redis::{catalog, databases};
 use serde::Serialize;
 
 use super::import_mode;
@@ -86,13 +87,8 @@ fn unreadable_files(source: &Source) -> Vec<Finding> {
     files.into_iter().filter_map(finding).collect()
 }
 
-/// Tells why there is nothing to examine.
-#[must_use]
-pub fn of_failure(error: &CliError) -> Findings {
-    of_unreadable(error, None)
-}
-
-/// The same for a server, whose records may be unreadable because its disk hangs.
+/// Tells why there is nothing to examine. A server's records may be unreadable because its disk
+/// hangs.
 pub(super) fn of_unreadable(error: &CliError, session: Option<Session>) -> Findings {
     let cause = session.and_then(|session| doctor::disk_reads("the server", &session));
     let findings = cause.into_iter().chain([failure(error)]).collect();

@@ -29,7 +29,7 @@ pub(super) fn of_catalog(catalog: Result<Catalog, CliError>) -> Vec<Finding> {
         let what = format!("namespace {id} is in import mode, so its expired keys are not freed");
         Severity::Warning.finding(what, NEXT)
     };
-    let fenced = catalog.iter().flat_map(neokv_redis::fence::namespaces).map(|id| {
+    let fenced = catalog.iter().flat_map(neokv_redis::catalog::fence::namespaces).map(|id| {
         let what = format!("namespace {id} refuses writes since the cut-over of an export");
         Severity::Warning.finding(what, RESUME)
     });

@@ -4,7 +4,6 @@ use neokv_inspect::key_sizes::{SizeReport, TypeTotals};
 use serde::Serialize;
 
 use super::cursor;
-pub use crate::compat::key_sizes::{big, count, sizes};
 use crate::output::Answer;
 use crate::output::columns::columns;
 use crate::output::json::{Number, UserBytes};

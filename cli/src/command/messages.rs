@@ -12,7 +12,7 @@
 
 use std::collections::BTreeSet;
 
-use neokv_inspect::online::{Exchange, Outcome, OutcomeKind, RequestKind};
+use neokv_inspect::online::{Exchange, Outcome, Request};
 use serde::Serialize;
 
 use crate::error::CliError;
@@ -91,8 +91,8 @@ impl Messages {
             to_store: region.timeline.peers.get(&exchange.to).copied().map(Number),
             to_peer: Number(exchange.to),
             term: Number(exchange.term),
-            kind: name(exchange.kind().as_str_name()),
-            outcome: name(exchange.outcome_kind().as_str_name()),
+            kind: name(exchange.request().as_str_name()),
+            outcome: name(exchange.outcome().as_str_name()),
             microseconds: Number(exchange.answered_us.saturating_sub(exchange.sent_us)),
             count: Number(exchange.count),
             what: request(&exchange),
@@ -141,49 +141,56 @@ impl Messages {
 
 fn request(exchange: &Exchange) -> String {
     let Exchange { after, last, .. } = *exchange;
-    match exchange.kind() {
-        RequestKind::PreVote => format!("pre-vote request, last index {last}"),
-        RequestKind::Vote => format!("vote request, last index {last}"),
+    match exchange.request() {
+        Request::PreVote => format!("pre-vote request, last index {last}"),
+        Request::Vote => format!("vote request, last index {last}"),
         // Further ones of these may have begun elsewhere.
-        RequestKind::Append if last <= after || exchange.outcome() != Outcome::Accepted => {
+        Request::Append if last <= after || exchange.outcome() != Outcome::Accepted => {
             format!("append after {after}")
         }
-        RequestKind::Append if last - after == 1 => format!("append {last}"),
-        RequestKind::Append => format!("append {} to {last}", after + 1),
-        RequestKind::Heartbeat => "heartbeat".into(),
-        RequestKind::Snapshot => "snapshot".into(),
-        RequestKind::TransferLeader => "leader transfer".into(),
-        RequestKind::Confirm => "confirm leadership".into(),
+        Request::Append if last - after == 1 => format!("append {last}"),
+        Request::Append => format!("append {} to {last}", after + 1),
+        Request::Heartbeat => "heartbeat".into(),
+        Request::Snapshot => "snapshot".into(),
+        Request::TransferLeader => "leader transfer".into(),
+        Request::Confirm => "confirm leadership".into(),
         _ => "unknown (from a newer release)".into(),
     }
 }
 
 /// Why the sender held the message back, if it did.
 fn why_not_sent(exchange: &Exchange) -> Option<&'static str> {
-    match exchange.outcome_kind() {
-        OutcomeKind::NotSentUnreachable => Some("store unreachable"),
-        OutcomeKind::NotSentWrongClock => Some("wrong clock"),
-        OutcomeKind::NotSentStalledDisk => Some("stalled disk"),
-        OutcomeKind::NotSentFenced => Some("directory not checked yet"),
+    match exchange.outcome() {
+        Outcome::NotSentUnreachable => Some("store unreachable"),
+        Outcome::NotSentWrongClock => Some("wrong clock"),
+        Outcome::NotSentStalledDisk => Some("stalled disk"),
+        Outcome::NotSentFenced => Some("directory not checked yet"),
         _ => None,
     }
 }
 
 /// What came back, if anything did.
 fn answer(exchange: &Exchange) -> Option<String> {
-    let words = match (exchange.outcome(), exchange.kind()) {
+    let words = match (exchange.outcome(), exchange.request()) {
         (Outcome::NoAnswer, _) => return None,
         (Outcome::Conflict, _) => {
             return Some(format!("conflict: no matching entry {}", exchange.after));
         }
-        (Outcome::Accepted, RequestKind::PreVote) => "pre-vote granted",
-        (Outcome::Accepted, RequestKind::Vote) => "vote granted",
-        (Outcome::Accepted, RequestKind::Append) => "appended",
-        (Outcome::Accepted, RequestKind::Snapshot) => "installed",
+        (Outcome::Accepted, Request::PreVote) => "pre-vote granted",
+        (Outcome::Accepted, Request::Vote) => "vote granted",
+        (Outcome::Accepted, Request::Append) => "appended",
+        (Outcome::Accepted, Request::Snapshot) => "installed",
         (Outcome::Accepted, _) => "acknowledged",
         (Outcome::Denied, _) => "rejected",
         (Outcome::HigherVote, _) => "rejected: a newer vote exists",
         (Outcome::Refused, _) => "rejected: the replica is missing or not ready",
+        (
+            Outcome::NotSentUnreachable
+            | Outcome::NotSentWrongClock
+            | Outcome::NotSentStalledDisk
+            | Outcome::NotSentFenced,
+            _,
+        ) => return None,
         (Outcome::Unknown, _) => "unknown (from a newer release)",
     };
     Some(words.into())

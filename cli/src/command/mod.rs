@@ -46,11 +46,8 @@ use neokv_inspect::Source;
 use neokv_inspect::progress::Progress;
 use neokv_inspect::scan::{Report, Scanned};
 
-use crate::args::{
-    Action, EntryAt, GetArgs, Globals, Raft, Region, Slot, Store, StoreAction, TimeArgs,
-};
+use crate::args::{Action, EntryAt, Globals, Raft, Region, Slot, Store, StoreAction};
 use crate::code::Exit;
-pub use crate::compat::handlers::run;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::guard::{Plan, WriteToken};
@@ -96,20 +93,20 @@ pub(crate) fn execute(
                 dump_key::answer(dump, user, has_log, source)
             })
         }
-        Action::Get(GetArgs { get, full }) => {
+        Action::Get(get) => {
             let user = get.user.read(environment)?;
             answer(args, About::Slot(user.slot), environment, |source| {
                 expect_user_keys(source)?;
-                get::answer(get, user, shows_all(args, *full), source)
+                get::answer(get, user, shows_all(args, get.full), source)
             })
         }
         Action::Keys(keys) => keys::run(args, keys, environment),
         Action::Raft(raft) => run_raft(args, raft, environment),
-        Action::Time(TimeArgs { time, full }) => {
+        Action::Time(time) => {
             let user = time.user.read(environment)?;
             answer(args, About::Slot(user.slot), environment, |source| {
                 expect_user_keys(source)?;
-                time::follow(time, user, shows_all(args, *full), source)
+                time::follow(time, user, shows_all(args, time.full), source)
             })
         }
         Action::Changes(options) if options.follow => Err(not_nested()),

@@ -16,7 +16,6 @@ use serde::Serialize;
 use super::{answer, joined, limit, maintenance, or_dash};
 use crate::args::{Cf, Globals, Sst, Storage};
 use crate::code::Exit;
-pub use crate::compat::handlers::storage::run;
 use crate::environment::Environment;
 use crate::error::{CliError, nearest};
 use crate::output::amount::Size;

@@ -5,7 +5,6 @@ use neokv_inspect::transfer_error::{CallerError, ErrorKind, TransferError};
 use super::CliError;
 use crate::code::Code;
 
-#[doc(hidden)]
 impl From<TransferError> for CliError {
     fn from(error: TransferError) -> CliError {
         match error {
@@ -42,7 +41,6 @@ fn code_of(kind: ErrorKind) -> &'static Code {
     }
 }
 
-#[doc(hidden)]
 impl From<CliError> for TransferError {
     fn from(error: CliError) -> TransferError {
         match error {
@@ -52,7 +50,6 @@ impl From<CliError> for TransferError {
     }
 }
 
-#[doc(hidden)]
 impl CallerError for CliError {
     fn why(&self) -> String {
         CliError::why(self)

@@ -6,7 +6,6 @@ use serde::Serialize;
 use super::{COURSE, Lesson, Student};
 use crate::args::Globals;
 use crate::code::Exit;
-pub use crate::compat::handlers::console::{learn, quiz};
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::output::columns::columns;

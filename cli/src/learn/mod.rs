@@ -193,13 +193,6 @@ pub const COURSE: &[Lesson] = &[
     },
 ];
 
-/// The first eight lessons of [`COURSE`].
-#[deprecated(note = "use `neoctl::learn::COURSE`")]
-pub const LESSONS: [Lesson; 8] = match COURSE.first_chunk() {
-    Some(first) => *first,
-    None => panic!("lessons are never removed"),
-};
-
 impl Lesson {
     /// Plays it, on servers that are gone afterwards.
     ///

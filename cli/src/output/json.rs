@@ -232,9 +232,6 @@ impl From<&Span> for Field {
     }
 }
 
-/// Former name of [`Timestamp`]. A type alias could not be called as a constructor.
-pub use self::Timestamp as Moment;
-
 #[cfg(test)]
 mod tests {
     use super::*;

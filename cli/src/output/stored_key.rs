@@ -53,64 +53,35 @@ fn add_fields(span: &Span, line: &mut String) {
 
 impl Serialize for StoredKey {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if self.family == Family::Expire
-            && let Ok(key) = RowKey::decode(&self.bytes)
-        {
-            return three_ways(&self.bytes, &JournalKey::from(key), serializer);
-        }
-        if self.family == Family::Expire
-            && let Ok(key) = spanning::RowKey::decode(&self.bytes)
-        {
-            return three_ways(&self.bytes, &TransactionKey::from(key), serializer);
-        }
         three_ways(&self.bytes, &Decoded::of(self.family, &self.bytes), serializer)
     }
 }
 
-/// What a key of the change journal says. [`Decoded`] is released, and cannot grow.
-#[derive(Serialize)]
-#[serde(tag = "kind")]
-enum JournalKey {
-    #[serde(rename = "journal_head")]
-    Head { slot: u16 },
-    #[serde(rename = "journal_record")]
-    Record { lane: u16, timestamp: Number, time: Timestamp, last_index: u32, piece: u16 },
-}
-
-impl From<RowKey> for JournalKey {
-    fn from(key: RowKey) -> JournalKey {
+impl From<RowKey> for Decoded {
+    fn from(key: RowKey) -> Decoded {
         match key {
-            RowKey::Head(slot) => JournalKey::Head { slot },
+            RowKey::Head(slot) => Decoded::JournalHead { slot },
             RowKey::Record(last @ Position { timestamp, lane, index }, piece) => {
                 let (timestamp, time) = (Number(timestamp), Timestamp(last.ms()));
-                JournalKey::Record { lane, timestamp, time, last_index: index, piece }
+                Decoded::JournalRecord { lane, timestamp, time, last_index: index, piece }
             }
         }
     }
 }
 
-/// What the key of a lock, or of a transaction's record, says.
-#[derive(Serialize)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-enum TransactionKey {
-    Lock { slot: u16, namespace: u32, user_key: UserBytes },
-    RegionLock { slot: u16, namespace: u32 },
-    TransactionRecord { slot: u16, transaction: String },
-}
-
-impl From<spanning::RowKey> for TransactionKey {
-    fn from(key: spanning::RowKey) -> TransactionKey {
+impl From<spanning::RowKey> for Decoded {
+    fn from(key: spanning::RowKey) -> Decoded {
         match key {
             spanning::RowKey::Lock(key)
                 if let Some(namespace) = spanning::region_lock_namespace(&key.metadata()) =>
             {
-                TransactionKey::RegionLock { slot: key.slot, namespace }
+                Decoded::RegionLock { slot: key.slot, namespace }
             }
             spanning::RowKey::Lock(UserKey { slot, namespace, key }) => {
-                TransactionKey::Lock { slot, namespace, user_key: UserBytes(key) }
+                Decoded::Lock { slot, namespace, user_key: UserBytes(key) }
             }
             spanning::RowKey::Record(id) => {
-                TransactionKey::TransactionRecord { slot: id.home, transaction: id.to_string() }
+                Decoded::TransactionRecord { slot: id.home, transaction: id.to_string() }
             }
         }
     }
@@ -176,17 +147,48 @@ pub enum Decoded {
         slot: u16,
         namespace: u32,
     },
+    JournalHead {
+        slot: u16,
+    },
+    JournalRecord {
+        lane: u16,
+        timestamp: Number,
+        time: Timestamp,
+        last_index: u32,
+        piece: u16,
+    },
+    Lock {
+        slot: u16,
+        namespace: u32,
+        user_key: UserBytes,
+    },
+    RegionLock {
+        slot: u16,
+        namespace: u32,
+    },
+    TransactionRecord {
+        slot: u16,
+        transaction: String,
+    },
 }
 
 impl Decoded {
     /// Decodes a key of a family; `None` if it is none.
     #[must_use]
     pub fn of(family: Family, bytes: &[u8]) -> Option<Decoded> {
+        // The journal and the transactions keep their rows beside the deadlines.
+        if family == Family::Expire {
+            if let Ok(key) = RowKey::decode(bytes) {
+                return Some(key.into());
+            } else if let Ok(key) = spanning::RowKey::decode(bytes) {
+                return Some(key.into());
+            }
+        }
         Key::decode(family, bytes).ok().map(Decoded::from)
     }
 
-    /// The arguments of `neoctl` that make this key again; `None` for a key with a slot that is not
-    /// its own.
+    /// The arguments of `neoctl` that make this key again; `None` if no command does, as for a key
+    /// with a slot that is not its own.
     #[must_use]
     pub fn command(&self) -> Option<String> {
         let user = |slot: &u16, namespace: &u32, key: &UserBytes| {
@@ -227,6 +229,11 @@ impl Decoded {
             Decoded::SlotStats { slot, namespace } => {
                 format!("encode slot-stats-key --namespace {namespace} {slot}")
             }
+            Decoded::JournalHead { .. }
+            | Decoded::JournalRecord { .. }
+            | Decoded::Lock { .. }
+            | Decoded::RegionLock { .. }
+            | Decoded::TransactionRecord { .. } => return None,
         })
     }
 }

@@ -1,23 +1,14 @@
 //! What people type: durations, sizes, paths, secrets and profiles; and the help that they get.
-#![expect(deprecated, reason = "the released types must go on parsing")]
 
-use std::ffi::OsString;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use clap::CommandFactory as _;
-use neoctl::args::{self, Args, Meta, Namespace};
 use neoctl::playground::until;
 use neoctl::redis::{Connection, Credentials};
 
 use crate::real::{Real, TIMEOUT};
 use crate::stores;
-
-fn parse(line: &str) -> Result<Args, clap::Error> {
-    let words: Vec<OsString> = format!("neoctl {line}").split(' ').map(OsString::from).collect();
-    Args::read(Args::command(), &words)
-}
 
 /// The exit code, and stdout followed by stderr.
 fn outcome(command: &mut Command) -> (i32, String) {
@@ -44,20 +35,6 @@ fn write_profiles(home: &Path, text: &str) {
 }
 
 #[test]
-fn every_duration_has_the_same_grammar() {
-    for (text, seconds) in [("30", 30), ("30s", 30), ("5min", 300), ("1.5h", 5400), ("1h30m", 5400)]
-    {
-        let expected = Duration::from_secs(seconds);
-        let read = parse(&format!("bench --time {text} --timeout {text} --watch {text}")).unwrap();
-        assert_eq!((read.target.cluster.timeout, read.watch), (expected, Some(expected)));
-        assert!(matches!(read.command, args::Command::Bench(bench) if bench.time == expected));
-    }
-    for text in ["0", "25h", "soon"] {
-        assert!(parse(&format!("doctor --timeout {text}")).is_err(), "{text}");
-    }
-}
-
-#[test]
 fn released_durations_keep_their_value() {
     for (text, seconds) in
         [("1 30s", 130), ("1. 5h", 5400), ("2h 37min", 9420), ("0.03125M", 82_188)]
@@ -66,49 +43,6 @@ fn released_durations_keep_their_value() {
     }
     // Five months were refused as too long, so this has the servers' meaning.
     assert_eq!(neoctl::cluster::duration("5M"), Ok(Duration::from_secs(300)));
-}
-
-/// A new field in one of these structs is a compile error here.
-#[test]
-fn released_struct_literals_still_compile() {
-    let _options = neoctl::cluster::Options {
-        meta: Vec::new(),
-        store: None,
-        server: None,
-        tls_ca: None,
-        tls_cert: None,
-        tls_key: None,
-        tls_name: None,
-        timeout: TIMEOUT,
-    };
-    let _put = args::PutNamespace {
-        id: 7,
-        name: Some("shop".into()),
-        new_token: false,
-        commands_per_second: None,
-        bytes_per_second: None,
-        reuse_keys: false,
-    };
-    let args::Command::Get(get) = parse("get greeting --full").unwrap().command else {
-        panic!("expected get")
-    };
-    let get = args::Get { user: get.user, limit: 1 };
-    let _time = args::Time { user: get.user, at: None, limit: 1 };
-}
-
-#[test]
-fn every_size_has_the_same_grammar() {
-    let size = |line: &str| match parse(line).unwrap().command {
-        args::Command::Meta(Meta::Settings { scheduling, .. }) => scheduling.split_size.unwrap(),
-        args::Command::Namespace(Namespace::Put(put)) => put.bytes_per_second.unwrap(),
-        args::Command::Bench(bench) => u64::from(bench.size),
-        other => panic!("{other:?}"),
-    };
-    assert_eq!(size("meta settings --split-size 1GiB"), 1 << 30);
-    assert_eq!(size("meta settings --split-size 1.5gb"), 3 << 29);
-    assert_eq!(size("namespace put 7 --name shop --bytes-per-second 10mb"), 10 << 20);
-    assert_eq!(size("bench --size 4kb"), 4096);
-    assert!(parse("bench --size 1mb").unwrap_err().to_string().contains("at most 65535 bytes"));
 }
 
 #[test]
@@ -237,23 +171,6 @@ fn a_token_comes_from_a_file_and_is_never_changed_silently() {
             Ok((!client.call(&["AUTH", "default", token])?.is_error()).then_some(()))
         });
         accepted.unwrap();
-    }
-}
-
-#[test]
-fn the_help_of_a_subcommand_is_short_and_global_options_still_work() {
-    let help = |line: &str| parse(line).unwrap_err().to_string();
-    assert!(help("--help").contains("--tls-ca"));
-    for line in ["learn --help", "help learn", "keys list --help", "keys --help"] {
-        let help = help(line);
-        assert!(help.lines().count() <= 45 && !help.contains("--tls-ca"), "{help}");
-        assert!(help.contains("Global options"), "{help}");
-    }
-    let list = help("keys list --help");
-    assert!(list.find("--limit <N>").unwrap() < list.find("--dir").unwrap(), "{list}");
-    for line in ["--store 2 -w keys list", "keys --store 2 -w list", "keys list --store 2 -w"] {
-        let read = parse(line).unwrap();
-        assert_eq!((read.target.cluster.store, read.guard.write), (Some(2), true), "{line}");
     }
 }
 

@@ -138,15 +138,6 @@ fn each_lesson_points_to_code_and_a_chapter_that_exist() {
     }
 }
 
-#[test]
-#[expect(deprecated, reason = "released lessons keep their names and numbers")]
-fn the_released_lessons_come_first() {
-    assert_eq!(
-        neoctl::learn::LESSONS.map(|lesson| lesson.name),
-        ["keys", "versions", "deletion", "zset", "set", "election", "repair", "snapshot"]
-    );
-}
-
 /// A lesson in its own process group, waiting for its first prediction.
 struct Waiting {
     child: Child,

@@ -5,8 +5,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::proto::{BackupRegion, JournalCut, Manifest};
 use super::rows;
-#[expect(deprecated, reason = "their released paths")]
-pub use crate::compat::manifest::{decode, encode};
 use crate::error::DecodeError;
 use crate::journal::Id;
 use crate::layout::{self, Field, Reader, Result, Trace, evidence, show};

@@ -19,15 +19,12 @@
 pub mod file;
 pub mod manifest;
 pub mod rows;
-#[doc(hidden)]
 pub mod segment;
 
 /// The messages of `proto/backup.proto`.
 pub mod proto {
     pub use generated::*;
 
-    #[expect(deprecated, reason = "its released path")]
-    pub use crate::compat::manifest::BackupManifest;
     // The generated code names the messages of `meta.proto` as a sibling module.
     use crate::meta::proto as meta;
 

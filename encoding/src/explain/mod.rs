@@ -53,8 +53,6 @@ pub use self::{
     limit::{MAX_DEPTH, MAX_FIELDS},
     span::{Explained, Span},
 };
-#[expect(deprecated, reason = "its released path")]
-pub use crate::compat::metadata::part;
 pub use crate::layout::show::utc;
 use crate::{
     backup, chunk, double,

@@ -284,12 +284,6 @@ fn range(span: &Span) -> String {
     format!("{}..{}", span.range.start, span.range.end)
 }
 
-/// Former name of `neokv_encoding::explain::columns::break_lines`.
-#[deprecated(note = "use `neokv_encoding::explain::columns::break_lines`")]
-pub fn break_lines(text: &str, columns: usize) -> Vec<String> {
-    columns::break_lines(text, columns)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -310,11 +304,5 @@ mod tests {
                 }
             }
         }
-    }
-
-    #[test]
-    #[expect(deprecated, reason = "the deprecated name is under test")]
-    fn break_lines_is_still_at_its_former_path() {
-        assert_eq!(crate::explain::render::break_lines("one two", 80), ["one two"]);
     }
 }

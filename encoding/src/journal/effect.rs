@@ -146,7 +146,6 @@ impl EffectWriter {
     }
 
     /// Adds an effect that was encoded elsewhere.
-    #[doc(hidden)]
     pub fn push(&mut self, effect: &Effect) {
         self.starts.push(self.bytes.len());
         self.bytes.extend_from_slice(effect.bytes());

@@ -101,7 +101,6 @@ impl Header {
     }
 
     /// Whether there are side rows ([`crate::side`]).
-    #[doc(hidden)]
     #[inline]
     pub fn has_side_rows(&self) -> bool {
         self.is_ranked || matches!(self.state, RowState::Expiring(_))
@@ -127,14 +126,12 @@ impl Header {
     }
 
     /// What the record says about the expiring fields of a hash.
-    #[doc(hidden)]
     #[inline]
     pub fn field_expiry(&self) -> Summary {
         if let RowState::Expiring(summary) = self.state { summary } else { Summary::default() }
     }
 
     /// The header of the same hash with these expiring fields.
-    #[doc(hidden)]
     #[must_use]
     #[inline]
     pub fn with_field_expiry(self, summary: Summary) -> Header {
@@ -144,7 +141,6 @@ impl Header {
     }
 
     /// When the key and its fields expire.
-    #[doc(hidden)]
     #[inline]
     pub fn deadlines(&self) -> Deadlines {
         Deadlines { expire_ms: self.expire_ms, fields: self.field_expiry() }

@@ -335,14 +335,6 @@ mod tests {
         assert!(pack(two(KeyType::Set), &[(b"a", b"")]).is_err());
     }
 
-    #[test]
-    #[expect(deprecated)]
-    fn the_released_decoder_refuses_it() {
-        let record = pack(two(KeyType::Set), &[(b"a", b""), (b"b", b"")]).unwrap();
-        let refusal = DecodeError::Unknown { what: "flags", value: 0x94 };
-        assert_eq!(crate::metadata::Metadata::decode(&record), Err(refusal));
-    }
-
     proptest! {
         #[test]
         fn a_hash_comes_back_and_no_damage_is_misread(

@@ -1,8 +1,7 @@
 //! Golden bytes of streams, transactions and evaluated entries.
-#![expect(deprecated, reason = "the released types convert, so this tests their successors too")]
 
 use neokv_encoding::explain;
-use neokv_encoding::metadata::{Collection, DataType, Metadata};
+use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
 use neokv_encoding::proto::{self, write_command::Kind};
 use neokv_encoding::stream::{self, Consumer, Group, Id, Pending, State, Subkey};
 use proptest::prelude::*;
@@ -17,10 +16,10 @@ pub(crate) fn golden(text: &str) -> Vec<u8> {
 
 #[test]
 fn the_record_of_a_stream() {
-    let mut record = Collection { size: 3, ..Collection::new(DataType::Stream, 7) };
-    ID.store_as_last(&mut record);
+    let mut record = Header::new(KeyType::Stream, 7).with_size(3);
+    record.set_last_id(ID);
     assert_eq!(record.encode(), golden("88 #0 #7 #3 #1 #2"));
-    assert_eq!(Metadata::decode(&record.encode()), Ok(Metadata::Collection(record)));
+    assert_eq!(KeyRecord::decode(&record.encode()), Ok(KeyRecord::Parts(record)));
 }
 
 #[test]

@@ -5,8 +5,8 @@ use neokv_encoding::backup::file::DataFile;
 use neokv_encoding::backup::proto::{
     BackupFile, BackupNamespace, BackupRegion, JournalClock, JournalCut, JournalSchema, Manifest,
 };
+use neokv_encoding::backup::rows;
 use neokv_encoding::backup::segment::Segment;
-use neokv_encoding::backup::{manifest, rows};
 use neokv_encoding::catalog::{self, Catalog};
 use neokv_encoding::explain;
 use neokv_encoding::family::Family;
@@ -102,16 +102,6 @@ fn the_catalog_of_a_manifest_is_explained() {
         [("oracle_ms", "12"), ("generation", "17"), ("evicted", "15"), ("detail", "\"bob\"")]
     {
         assert_eq!(best.find(field).unwrap().value, value);
-    }
-}
-
-#[test]
-#[expect(deprecated, reason = "they are what is tested")]
-fn the_released_functions_keep_all_but_the_catalog() {
-    for bytes in [sample().to_file(), with_catalog().to_file()] {
-        let released = manifest::decode(&bytes).unwrap();
-        assert_eq!(hex::encode(manifest::encode(&released)), MANIFEST);
-        assert_eq!(released.database_indexes(), sample().database_indexes());
     }
 }
 

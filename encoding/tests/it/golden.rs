@@ -15,7 +15,6 @@
 //! | `explain key FAMILY HEX`, `explain value FAMILY KEY VALUE` | annotated bytes |
 //! | `guess HEX` | every plausible reading |
 //! | `bounds START END`, `prefix_end HEX` | ends of ranges |
-#![expect(deprecated, reason = "the released types convert, so this tests their successors too")]
 
 use std::{collections::BTreeMap, error::Error, fmt::Debug, fmt::Write as _, path::Path};
 
@@ -28,7 +27,7 @@ use neokv_encoding::{
     identity::Identity,
     key::{self, DefaultKey, ExpireKey, RaftStateKind, RegionKind, ScoreKey, SubkeyKey, UserKey},
     marker::{self, Marker},
-    metadata::{self, Collection, DataType, Metadata},
+    metadata::{self, Header, KeyRecord, KeyType},
     proto,
     raft::{Entry, LogId, Membership, Payload, Peer, PeerRole, Vote},
     region::{Applied, Descriptor, Epoch, RegionState, Replica, ReplicaState},
@@ -245,26 +244,26 @@ fn data_value(name: &str, args: &mut Args<'_>) -> Result<Encoded, Box<dyn Error>
     let expire_ms: u64 = option(args, "expire")?;
     let metadata = match name {
         "string" => {
-            Metadata::String { expire_ms, value: Bytes::copy_from_slice(text(args)?.as_bytes()) }
+            let value = Bytes::copy_from_slice(text(args)?.as_bytes());
+            KeyRecord::inline(KeyType::String, expire_ms, value)
         }
         "collection" => {
-            let kind = DataType::from_name(text(args)?.as_bytes()).ok_or("no such type")?;
-            let mut collection = Collection::new(kind, option(args, "version")?);
-            collection.expire_ms = expire_ms;
+            let kind = KeyType::from_name(text(args)?.as_bytes()).ok_or("no such type")?;
+            let mut header = Header::new(kind, option(args, "version")?).with_expiry(expire_ms);
             // A list of `size` elements of which `left` were pushed on the left.
             let left: u64 = option(args, "left")?;
-            collection.size = option(args, "size")?;
-            if kind == DataType::List {
-                collection.head -= left;
-                collection.tail = collection.head + collection.size;
+            let size: u64 = option(args, "size")?;
+            if kind == KeyType::List {
+                let head = metadata::LIST_MIDDLE - left;
+                header.set_positions(head..head + size);
             }
-            Metadata::Collection(collection)
+            KeyRecord::Parts(header.with_size(size))
         }
         "score" => {
             let score: f64 = number(args)?;
             let bytes = double::encode_value(score).to_vec();
             assert_eq!(double::decode_value(&bytes)?.to_bits(), score.to_bits());
-            return Ok((bytes, Box::new(|bytes| explain::part(DataType::Zset, bytes))));
+            return Ok((bytes, Box::new(|bytes| explain::part_of(KeyType::Zset, bytes))));
         }
         _ => {
             let payload = text(args)?.as_bytes();
@@ -274,8 +273,8 @@ fn data_value(name: &str, args: &mut Args<'_>) -> Result<Encoded, Box<dyn Error>
         }
     };
     let bytes = metadata.encode();
-    assert_eq!(Metadata::decode(&bytes)?, metadata);
-    assert_eq!(metadata::decode_header(&bytes)?, (metadata.kind(), metadata.expire_ms()));
+    assert_eq!(KeyRecord::decode(&bytes)?.into_owned(), metadata);
+    assert_eq!(metadata::decode_deadlines(&bytes)?, (metadata.kind(), metadata.deadlines()));
     Ok((bytes, as_value(Family::Metadata, b"")))
 }
 
@@ -497,8 +496,11 @@ fn decode(format: &str, bytes: &[u8]) -> Output {
         "raft_log_key" => shown(key::decode_raft_log(bytes)?),
         "raft_state_key" => shown(key::decode_raft_state(bytes)?),
         "region_key" => shown(key::decode_region(bytes)?),
-        "metadata" => shown(Metadata::decode(bytes)?),
-        "header" => shown(metadata::decode_header(bytes)?),
+        "metadata" => shown(KeyRecord::decode(bytes)?),
+        "header" => {
+            let (kind, deadlines) = metadata::decode_deadlines(bytes)?;
+            shown((kind, deadlines.expire_ms))
+        }
         "v1" => shown(v1::decode_value(bytes)?),
         "score" => shown(double::decode_value(bytes)?),
         "log_id" => shown(LogId::decode(bytes)?),

@@ -1,6 +1,5 @@
 //! Laws that hold for any input: order, round trip, totality, tiling, and that explain and the
 //! decoders agree.
-#![expect(deprecated, reason = "the released types convert, so this tests their successors too")]
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +16,7 @@ use neokv_encoding::{
         self, ExpireKey, RaftStateKind, RegionKind, ScoreKey, SubkeyFamilyRef, SubkeyKey, UserKey,
     },
     marker::Marker,
-    metadata::{self, Collection, DataType, Metadata},
+    metadata::{self, Header, KeyRecord, KeyType},
     proto,
     raft::{Entry, LogId, Membership, Payload, Peer, PeerRole, Vote},
     region::{Applied, Descriptor, Epoch, RegionState, Replica},
@@ -148,24 +147,25 @@ fn payload() -> impl Strategy<Value = Payload> {
     ]
 }
 
-fn metadata_value() -> impl Strategy<Value = Metadata> {
-    let string =
-        (number(), word()).prop_map(|(expire_ms, value)| Metadata::String { expire_ms, value });
+fn metadata_value() -> impl Strategy<Value = KeyRecord> {
+    let string = (number(), word())
+        .prop_map(|(expire_ms, value)| KeyRecord::inline(KeyType::String, expire_ms, value));
     let kind =
-        prop::sample::select(vec![DataType::Hash, DataType::List, DataType::Set, DataType::Zset]);
+        prop::sample::select(vec![KeyType::Hash, KeyType::List, KeyType::Set, KeyType::Zset]);
     let collection = (kind, number(), number(), 0..u64::MAX / 2, number()).prop_map(
         |(kind, expire_ms, version, size, head)| {
-            let (head, tail) = match kind {
-                DataType::List => (head.min(u64::MAX / 2), head.min(u64::MAX / 2) + size),
-                _ => (0, 0),
-            };
-            Metadata::Collection(Collection { kind, expire_ms, version, size, head, tail })
+            let mut header = Header::new(kind, version).with_expiry(expire_ms).with_size(size);
+            if kind == KeyType::List {
+                let head = head.min(u64::MAX / 2);
+                header.set_positions(head..head + size);
+            }
+            KeyRecord::Parts(header)
         },
     );
     let chunked =
         (number(), number(), LONGEST_WHOLE + 1..1 << 63).prop_map(|(expire_ms, version, size)| {
-            let string = Collection::new(DataType::String, version);
-            Metadata::Collection(Collection { expire_ms, size, ..string })
+            let header = Header::new(KeyType::String, version);
+            KeyRecord::Parts(header.with_expiry(expire_ms).with_size(size))
         });
     prop_oneof![string, collection, chunked]
 }
@@ -332,7 +332,7 @@ proptest! {
         payload in payload(), node in prop::option::of(number()), committed in any::<bool>(),
         n in number(), count in counter(), part in word(), manifest in manifest(),
     ) {
-        prop_assert_eq!(Metadata::decode(&meta.encode()).unwrap(), meta);
+        prop_assert_eq!(KeyRecord::decode(&meta.encode()).unwrap().into_owned(), meta);
         let string = v1::encode_value(n, &part);
         prop_assert_eq!(v1::decode_value(&string).unwrap(), (n, &part[..]));
         prop_assert_eq!(Descriptor::decode(&d.encode()).unwrap(), d);
@@ -405,7 +405,7 @@ proptest! {
 
         let region = |kind| explain::value(Family::Region, &key::region(1, kind), bytes);
         let state = |kind| explain::value(Family::RaftState, &key::raft_state(1, kind), bytes);
-        let record = metadata::KeyRecord::decode(bytes);
+        let record = KeyRecord::decode(bytes);
         agree(&record, &explain::value(Family::Metadata, b"", bytes), bytes, "");
         agree(&Vote::decode(bytes), &state(RaftStateKind::Vote), bytes, "");
         agree(&LogId::decode(bytes), &state(RaftStateKind::Purged), bytes, "");
@@ -419,7 +419,7 @@ proptest! {
         agree(&Identity::decode(bytes), &identity, bytes, "");
         agree(&SyncedNote::decode(bytes), &explain::synced_note(bytes), bytes, "");
         agree(&Marker::decode(bytes), &explain::marker(bytes), bytes, "");
-        agree(&double::decode_value(bytes), &explain::part(DataType::Zset, bytes), bytes, "");
+        agree(&double::decode_value(bytes), &explain::part_of(KeyType::Zset, bytes), bytes, "");
         let v1_key = UserKey::new(0, "k".into()).v1_string();
         agree(&v1::decode_value(bytes), &explain::value(Family::Subkey, &v1_key, bytes), bytes, "");
     }
@@ -447,7 +447,7 @@ proptest! {
         for family in Family::ALL {
             check(&explain::value(family, &other, &input), &input);
         }
-        for &kind in metadata::KeyType::ALL {
+        for &kind in KeyType::ALL {
             check(&explain::part_of(kind, &input), &input);
         }
         let guesses = explain::guess(&input);
@@ -455,7 +455,7 @@ proptest! {
         for guess in guesses {
             check(&guess, &input);
         }
-        let _ = metadata::decode_header(&input);
+        let _ = metadata::decode_deadlines(&input);
         let _ = Entry::decode_log_id(&input);
         let _ = Membership::decode(&input);
     }

@@ -21,7 +21,6 @@ const MAX_PARTS: usize = 16_384;
 impl Engine {
     /// Adds keys to the backlog, in the order of their namespaces and names. Their writes must have
     /// been published. Returns `false` if the backlog or the disk is full.
-    #[doc(hidden)]
     pub fn add_to_backlog(&self, keys: &[UserKey]) -> bool {
         let _writing = simulation::lock(&self.changed_keys().saved);
         self.write_backlog(keys)
@@ -49,7 +48,6 @@ impl Engine {
     }
 
     /// The keys that wait in a row of the backlog. Only one caller may work on the backlog.
-    #[doc(hidden)]
     pub fn backlog_keys(&self, (id, left): (PartId, usize)) -> Result<Vec<UserKey>> {
         let row = self.get_behind(Family::Default, &backlog_key(id))?;
         let mut keys = decode(row.as_deref().unwrap_or_default())?;
@@ -57,7 +55,6 @@ impl Engine {
     }
 
     /// Notes how many keys are left of a row. The index rows of the others must have been written.
-    #[doc(hidden)]
     pub fn shrink_backlog(&self, id: PartId, left: usize) -> Result<()> {
         let _writing = simulation::lock(&self.changed_keys().saved);
         if left == 0 {

@@ -21,14 +21,12 @@ const MAX_UNCHECKED_BYTES: usize = 16 << 10;
 
 impl Engine {
     /// The queue of changed keys.
-    #[doc(hidden)]
     #[inline]
     pub fn changed_keys(&self) -> &ChangedKeys {
         &self.0.rows.changed
     }
 
     /// Queues the writes of keys with these prefixes from now on, also after a restart.
-    #[doc(hidden)]
     pub fn follow(&self, prefixes: Vec<Prefix>) -> Result<()> {
         let joined =
             prefixes.iter().map(|(namespace, it)| [&namespace.to_be_bytes(), &it[..]].concat());
@@ -41,13 +39,11 @@ impl Engine {
     }
 
     /// What the writes that a snapshot sees have changed.
-    #[doc(hidden)]
     pub fn changes_in(&self, snapshot: &Snapshot<'_>) -> Queue {
         self.changed_keys().up_to(snapshot.last_write())
     }
 
     /// Takes those changes off the queue. Their index rows must have been written.
-    #[doc(hidden)]
     pub fn forget_changes(&self, snapshot: &Snapshot<'_>) -> Result<()> {
         let changed = self.changed_keys();
         changed.forget_up_to(snapshot.last_write());
@@ -57,13 +53,11 @@ impl Engine {
     }
 
     /// The number of the last write that a new snapshot sees.
-    #[doc(hidden)]
     pub fn last_write(&self) -> u64 {
         self.0.rows.last_published()
     }
 
     /// Whether the compaction of index rows is behind.
-    #[doc(hidden)]
     pub fn has_index_debt(&self) -> bool {
         !simulation::is_active() && self.level0_files(Family::Default) >= MAX_INDEX_FILES
     }

@@ -33,7 +33,6 @@ impl Engine {
 
     /// Builds some of the filters that are due. Returns whether any was. The store's own thread
     /// does this, except in a simulation.
-    #[doc(hidden)]
     pub fn build_filters(&self) -> bool {
         // A shard notes the evictions for one scan at a time.
         let Some(_alone) = self.0.filter_builder.try_lock() else { return false };

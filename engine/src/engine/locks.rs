@@ -15,14 +15,12 @@ use crate::read::{Read, Slice};
 
 impl Engine {
     /// The locks and records that the store may have. Only the owner of a directory lists any.
-    #[doc(hidden)]
     #[inline]
     pub fn locks(&self) -> &Arc<LockIndex> {
         &self.0.rows.locks
     }
 
     /// Reads a listed row, and drops it from the index if it has gone with its Region.
-    #[doc(hidden)]
     pub fn read_listed(&self, row: &[u8]) -> Result<Option<Slice<'_>>> {
         let found = self.snapshot().get(Family::Expire, row)?.is_some();
         // This also frees the wakers of tasks that have given up.

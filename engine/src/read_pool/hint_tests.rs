@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 use neokv_encoding::family::Family;
 use tempfile::TempDir;
 
+use super::ReadPool;
 use crate::fetch::fetch;
-use crate::{Durability, Engine, Options, Prefetcher, RowKeys};
+use crate::{Durability, Engine, Options, RowKeys};
 
 const ROWS: u16 = 2000;
 
@@ -36,29 +37,29 @@ fn wait_until_cached(engine: &Engine) {
 #[test]
 fn rows_are_loaded_and_hits_turn_prefetching_off_again() {
     let (_dir, engine) = cold();
-    let (prefetcher, mut keys) = (Prefetcher::new(&engine, 3), RowKeys::default());
-    assert!(!prefetcher.is_worthwhile());
-    prefetcher.submit_with(ROWS.into(), name_all);
+    let (pool, mut keys) = (ReadPool::new(&engine, 3), RowKeys::default());
+    assert!(!pool.hints_pay());
+    pool.hint(ROWS.into(), name_all);
     wait_until_cached(&engine);
-    prefetcher.stop();
+    pool.stop();
     assert!(engine.0.rows.fetch_cost.nanos() > 0);
     name_all(&mut keys);
     (0..200).for_each(|_| engine.fetch_all(&keys));
-    assert!(!prefetcher.is_worthwhile());
+    assert!(!pool.hints_pay());
 }
 
 #[test]
 fn a_row_that_is_being_loaded_never_hides_a_write() {
     let (_dir, engine) = cold();
-    let (prefetcher, mut keys) = (Prefetcher::new(&engine, 3), RowKeys::default());
+    let (pool, mut keys) = (ReadPool::new(&engine, 3), RowKeys::default());
     name_all(&mut keys);
-    prefetcher.submit(keys);
+    pool.hint(usize::MAX, |rows| *rows = keys);
     for number in (0..ROWS).rev() {
         let mut batch = engine.batch();
         batch.put(Family::Metadata, number.to_be_bytes(), "new");
         engine.write_behind(vec![batch]).unwrap();
     }
-    prefetcher.stop();
+    pool.stop();
     for number in 0..ROWS {
         assert_eq!(&*engine.get(Family::Metadata, &number.to_be_bytes()).unwrap().unwrap(), b"new");
     }
@@ -102,12 +103,12 @@ fn a_write_between_the_check_and_the_read_of_a_fetch_is_not_hidden() {
 #[test]
 fn after_the_stop_nothing_holds_the_directory_or_starts_a_thread() {
     let (dir, engine) = cold();
-    let prefetcher = Prefetcher::new(&engine, 3);
-    prefetcher.submit_with(ROWS.into(), name_all);
-    prefetcher.stop();
-    prefetcher.submit_with(ROWS.into(), |_| unreachable!());
-    assert!(format!("{prefetcher:?}").contains("queued: 0,"));
-    drop((prefetcher, engine));
+    let pool = ReadPool::new(&engine, 3);
+    pool.hint(ROWS.into(), name_all);
+    pool.stop();
+    pool.hint(ROWS.into(), |_| unreachable!());
+    assert!(format!("{:?}", pool.stats()).contains("queued: 0,"));
+    drop((pool, engine));
     Engine::open(dir.path(), &Options::default()).unwrap();
 }
 

@@ -112,19 +112,16 @@ pub struct ReadPool(Arc<Shared>);
 impl Engine {
     /// For work that waits for the disk outside the pool: its misses turn
     /// [`ReadPool::loads_in_advance`] on.
-    #[doc(hidden)]
     pub fn count_misses(&self) -> MissCounter<'_> {
         self.0.credit.counter()
     }
 
     /// Notes that so many commands were loaded in advance, and needed no file.
-    #[doc(hidden)]
     pub fn count_hits(&self, commands: u64) {
         self.0.credit.record(commands, 0);
     }
 
     /// Whether a load has met a large row. A load that only guesses should then check sizes first.
-    #[doc(hidden)]
     pub fn has_large_rows(&self) -> bool {
         self.0.health.has_large_rows.load(Ordering::Relaxed)
     }

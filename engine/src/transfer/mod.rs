@@ -34,7 +34,3 @@ pub use pace::Pace;
 
 #[cfg(doc)]
 use crate::Engine;
-
-/// Former name of `neokv_engine::transfer::RangeFile`.
-#[deprecated(note = "use `neokv_engine::transfer::RangeFile`")]
-pub type SlotFile = RangeFile;

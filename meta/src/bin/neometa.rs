@@ -34,10 +34,10 @@ const CANNOT_OPEN: u8 = 3;
 const END: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
-    let loaded = config::load_all(std::env::args_os(), std::env::vars_os());
-    let (config, warnings, options) = match loaded {
-        Ok((Request::Serve { config, warnings }, options)) => (*config, warnings, options),
-        Ok((Request::PrintConfig(text), _)) => {
+    let loaded = config::load(std::env::args_os(), std::env::vars_os());
+    let (config, warnings, printed) = match loaded {
+        Ok(Request::Serve { config, warnings, printed }) => (*config, warnings, printed),
+        Ok(Request::PrintConfig(text)) => {
             // A reader that stops reading (`| head`) is not a failure.
             let _closed = std::io::stdout().write_all(text.as_bytes());
             return ExitCode::SUCCESS;
@@ -45,17 +45,17 @@ fn main() -> ExitCode {
         // Help and version go to stdout with code 0, errors to stderr with code 2.
         Err(error) => error.exit(),
     };
-    logging::init(config.log, options.logs_json, logging::Program::Meta);
+    logging::init(config.log, config.logs_json(), logging::Program::Meta);
     neokv_engine::permissions::restrict_umask(&config.dir);
     let _owner = neokv_engine::permissions::KeepOwner::of(&config.dir);
     tracing::info!("starting neometa {}", env!("CARGO_PKG_VERSION"));
-    observe::process::keep_configuration(&options.printed);
+    observe::process::keep_configuration(&printed);
     let secret = config.cluster_secret.as_deref().unwrap_or_default();
-    neokv_meta::secret::watch(options.secret_file.as_deref(), secret);
+    neokv_meta::secret::watch(config.cluster_secret_file.as_deref(), secret);
     for warning in &warnings {
         tracing::warn!("{warning}");
     }
-    if let Some(address) = options.metrics_bind
+    if let Some(address) = config.metrics_bind.0
         && let Err(why) = observe::serve(address, PrometheusBuilder::new())
     {
         eprintln!("cannot serve metrics on {address}: {why}");

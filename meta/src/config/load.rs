@@ -9,8 +9,6 @@
 //! Every value becomes a flag, so clap applies the same parsers and constraints to all of them.
 
 use std::ffi::OsString;
-use std::net::SocketAddr;
-use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
@@ -36,22 +34,11 @@ pub enum Request {
         config: Box<Config>,
         /// Messages to log at startup.
         warnings: Vec<String>,
+        /// What `--print-config` would print.
+        printed: String,
     },
     /// Print this configuration file and exit.
     PrintConfig(String),
-}
-
-/// What the process needs beside [`Config`], whose fields are fixed.
-#[derive(Clone, Debug)]
-pub struct Observe {
-    /// Where the HTTP endpoint listens, if there is one.
-    pub metrics_bind: Option<SocketAddr>,
-    /// Whether each log line is a JSON object.
-    pub logs_json: bool,
-    /// The output of `--print-config`.
-    pub printed: String,
-    /// The file that the cluster secret was read from.
-    pub secret_file: Option<PathBuf>,
 }
 
 /// The command line of `neometa`: the options of [`Config`], and those that [`load()`] handles.
@@ -79,17 +66,6 @@ pub fn load(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Request, clap::Error> {
-    load_all(arguments, environment).map(|(request, _)| request)
-}
-
-/// As [`load()`], with the options that [`Config`] does not hold.
-///
-/// # Errors
-/// Those of [`load()`].
-pub fn load_all(
-    arguments: impl IntoIterator<Item = OsString>,
-    environment: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Result<(Request, Observe), clap::Error> {
     let mut arguments: Vec<OsString> = arguments.into_iter().collect();
     // The first pass only finds out which flags are given. The second one reports errors.
     let flags = command().ignore_errors(true).try_get_matches_from(&arguments)?;
@@ -106,25 +82,20 @@ pub fn load_all(
     let prints = flags.value_source("print_config") == Some(ValueSource::CommandLine);
     let matches = parse(&arguments, &loaded, prints)?;
     loaded.resolve_secrets(&TABLE).map_err(invalid)?;
-    let log_format = matches.get_one::<String>("log_format");
-    let observe = Observe {
-        metrics_bind: matches.get_one::<Option<SocketAddr>>("metrics_bind").copied().flatten(),
-        logs_json: log_format.is_some_and(|format| format.eq_ignore_ascii_case("json")),
-        printed: print(&matches, &loaded),
-        secret_file: loaded.values.get(SECRET_FILE).map(|(path, _)| path.into()),
-    };
+    let printed = print(&matches, &loaded);
     if prints {
-        return Ok((Request::PrintConfig(observe.printed.clone()), observe));
+        return Ok(Request::PrintConfig(printed));
     }
     let mut config = Config::from_arg_matches(&matches)?;
     let secret = loaded.values.get("cluster-secret");
     let secret = secret.map(|(text, _)| text.to_string_lossy().trim().to_owned());
     config.cluster_secret = secret.filter(|secret| !secret.is_empty());
+    config.cluster_secret_file = loaded.values.get(SECRET_FILE).map(|(path, _)| path.into());
     super::bootstrap::restore(&mut config, |flag| loaded.values.contains_key(flag))
         .map_err(invalid)?;
     config.check().map_err(invalid)?;
     loaded.warnings.extend(unexpanded_home_warning(&config.dir));
-    Ok((Request::Serve { config: Box::new(config), warnings: loaded.warnings }, observe))
+    Ok(Request::Serve { config: Box::new(config), warnings: loaded.warnings, printed })
 }
 
 fn invalid(why: impl std::fmt::Display) -> clap::Error {
@@ -318,20 +289,23 @@ mod tests {
     }
 
     #[test]
-    fn the_options_beside_config_are_read() {
+    fn the_options_for_logs_metrics_and_the_secret_file_are_read() {
         let observe = |words: &str| {
             let words = format!("neometa {MEMBER} {words}");
-            load_all(words.split_whitespace().map(OsString::from), []).unwrap().1
+            match load(words.split_whitespace().map(OsString::from), []).unwrap() {
+                Request::Serve { config, .. } => config,
+                Request::PrintConfig(_) => unreachable!(),
+            }
         };
         let default = observe("");
-        assert_eq!((default.metrics_bind, default.logs_json), (None, false));
-        assert_eq!(default.secret_file, None);
+        assert_eq!((default.metrics_bind.0, default.logs_json()), (None, false));
+        assert_eq!(default.cluster_secret_file, None);
         let (_file, path) = file("filed\n");
         let given = observe(&format!(
             "--metrics-bind [::1]:9 --log-format JSON --cluster-secret-file {path}"
         ));
-        assert_eq!((given.metrics_bind, given.logs_json), ("[::1]:9".parse().ok(), true));
-        assert_eq!(given.secret_file, Some(path.into()));
+        assert_eq!((given.metrics_bind.0, given.logs_json()), ("[::1]:9".parse().ok(), true));
+        assert_eq!(given.cluster_secret_file, Some(path.into()));
     }
 
     #[test]

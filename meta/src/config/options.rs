@@ -1,8 +1,8 @@
 //! The table of `neometa`'s options, and the [`Config`] that is derived from it.
 //!
 //! A row gives the id, flag, section, form, placeholder, default and help, and then any methods of
-//! [`Arg`] that add a parser or a constraint. A row with a type is also a field of [`Config`]. That
-//! released struct cannot grow, so a new option has no type, and [`load`](super::load()) reads it.
+//! [`Arg`] that add a parser or a constraint. A row with a type is also a field of [`Config`]. The
+//! others steer [`load`](super::load()).
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -161,10 +161,10 @@ options! {
         "Minimum severity of log messages: error, warn, info, debug or trace",
         alias("log");
 
-    metrics_bind = "metrics-bind", LOGS, Value, "IP:PORT", "off",
+    metrics_bind: Listen = "metrics-bind", LOGS, Value, "IP:PORT", "off",
         "Address of the HTTP endpoint for /metrics, /livez and /readyz. off disables it",
-        value_parser(listen), display_order(0);
-    log_format = "log-format", LOGS, Value, "FORMAT", "text",
+        display_order(0);
+    log_format: String = "log-format", LOGS, Value, "FORMAT", "text",
         "Format of the log, which is written to stderr",
         value_parser(["text", "json"]), ignore_case(true), display_order(1);
     config = "config", ONCE, Value, "FILE", "",
@@ -172,7 +172,7 @@ options! {
         value_parser(path()), env("NEOMETA_CONFIG");
     print_config = "print-config", ONCE, Switch, "", "",
         "Print the effective configuration as TOML, with the source of each value, and exit";
-    cluster_secret_file = "cluster-secret-file", CLUSTER, Value, "FILE", "",
+    cluster_secret_file: Option<PathBuf> = "cluster-secret-file", CLUSTER, Value, "FILE", "",
         "File with the cluster secret. A second line is accepted too. SIGHUP reloads it",
         value_parser(path());
 }
@@ -208,12 +208,21 @@ fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().map(|path: PathBuf| expand_home(&path))
 }
 
-/// Parses an address, or none for `off`.
-fn listen(text: &str) -> Result<Option<SocketAddr>, &'static str> {
-    if text.eq_ignore_ascii_case("off") {
-        return Ok(None);
+/// An address to listen on, or none for `off`.
+#[derive(Clone, Copy, Debug)]
+pub struct Listen(pub Option<SocketAddr>);
+
+impl std::str::FromStr for Listen {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Listen, &'static str> {
+        if text.eq_ignore_ascii_case("off") {
+            return Ok(Listen(None));
+        }
+        let address =
+            text.parse().map_err(|_| "expected IP:PORT, such as 127.0.0.1:9122, or off")?;
+        Ok(Listen(Some(address)))
     }
-    text.parse().map(Some).map_err(|_| "expected IP:PORT, such as 127.0.0.1:9122, or off")
 }
 
 fn seconds(text: &str) -> Result<u64, String> {

@@ -19,7 +19,6 @@ const SUM_BYTES: usize = 32;
 const LONGEST_NAME: usize = 64;
 
 /// The ids under which databases 1 to 15 of other namespaces are stored.
-#[doc(hidden)]
 pub const DATABASE_IDS: Range<u32> = (1 << 24)..(1 << 28);
 
 /// Makes a namespace, or changes its name, token or quota. One that exists keeps its token if none

@@ -18,7 +18,6 @@ const LONGEST_ID: usize = 64;
 
 /// Appended to the id of a loading restore for each further phase. Stores compare the whole id, so
 /// they refuse the late requests of an earlier phase.
-#[doc(hidden)]
 pub const NEXT_PHASE: char = '+';
 
 /// The restore that has started and not finished.

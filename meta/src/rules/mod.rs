@@ -29,7 +29,6 @@ pub mod evict;
 pub mod leaders;
 pub mod merge;
 pub mod repair;
-#[doc(hidden)]
 pub mod sizing;
 pub mod split;
 pub mod spread;

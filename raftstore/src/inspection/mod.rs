@@ -35,7 +35,6 @@ use tonic::{Response, Status, Streaming};
 pub(crate) use self::events::{Events, Recorder};
 pub(crate) use self::exchanges::Sent;
 use self::proto::{Answer, Question, inspection_server};
-#[doc(hidden)]
 pub use self::proto::{AskProcess, ProcessReport};
 pub use self::proto::{Clients, Restore, SlotCounts};
 pub(crate) use self::proto::{EventKind, Outcome, ReplicaStatus, Request};
@@ -97,7 +96,6 @@ pub trait Traffic: Send + Sync {
     }
 
     /// Answers a question about the change journal, if it has one. It may block.
-    #[doc(hidden)]
     fn journal(&self, _request: &[u8]) -> Option<Vec<u8>> {
         None
     }
@@ -118,20 +116,17 @@ pub trait Traffic: Send + Sync {
     }
 
     /// The lag of its search indexes in milliseconds, and the percent of them left to backfill.
-    #[doc(hidden)]
     fn index_backlog(&self) -> (u64, u32) {
         (0, 0)
     }
 
     /// Why the server should get no clients, one line each.
-    #[doc(hidden)]
     fn not_ready(&self) -> Vec<String> {
         Vec::new()
     }
 }
 
 /// The program around a store.
-#[doc(hidden)]
 pub trait Process: Send + Sync {
     /// Changes the log level if that is asked, and describes the process. It may block.
     ///
@@ -187,7 +182,6 @@ pub struct Inspection {
 
 impl Inspection {
     /// The same service, which also answers for the process. That must not keep the store open.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_process(self, process: impl Process + 'static) -> Inspection {
         Inspection { process: Some(Arc::new(process)), ..self }

@@ -31,7 +31,6 @@ impl Caller {
 
     /// Puts the writes of this clone under flow control, in the share of a tenant. They may then
     /// overtake each other. All other writes are the store's own, and go first.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_tenant(self, tenant: u32) -> Caller {
         Caller(self.0, self.1, Some(tenant))
@@ -42,13 +41,11 @@ impl Caller {
     }
 
     /// Sets the attachments of the commands that are proposed with this clone.
-    #[doc(hidden)]
     pub fn attach(&mut self, attachments: Attachments) {
         self.1 = attachments;
     }
 
     /// What [`attach`](Self::attach) has set.
-    #[doc(hidden)]
     pub fn attachments(&self) -> &Attachments {
         &self.1
     }

@@ -39,7 +39,6 @@ impl<M: StateMachine> Region<M> {
 
     /// Permission to read what this leader has applied. It may have been deposed, so the rows
     /// themselves must show that they are current.
-    #[doc(hidden)]
     pub fn read_applied(&self, epoch: Epoch) -> Result<ReadPoint, ReadError> {
         let start = self.begin_read();
         match self.read_alone(epoch, start) {
@@ -196,7 +195,6 @@ impl<M: StateMachine> Region<M> {
     }
 
     /// Why writes are waiting, if that is a long evaluation.
-    #[doc(hidden)]
     pub fn held_up_by(&self) -> Option<&'static str> {
         self.proposer.overtaking.cause()
     }
@@ -236,7 +234,6 @@ impl<M: StateMachine> Region<M> {
     }
 
     /// Like [`Region::read_latest`], for a thread that must not wait for the disk.
-    #[doc(hidden)]
     pub fn read_cached<T>(
         &self,
         point: &ReadPoint,
@@ -283,7 +280,6 @@ impl<M: StateMachine> Region<M> {
     }
 
     /// Like [`read_budgeted`](Self::read_budgeted), for a thread of the read pool.
-    #[doc(hidden)]
     pub fn read_on_pool<T>(
         &self,
         point: &ReadPoint,

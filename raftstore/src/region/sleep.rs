@@ -15,7 +15,6 @@ const VOUCHED: Duration = Duration::from_millis(1250);
 
 impl<M: StateMachine> Region<M> {
     /// Awaits the proposal of one entry that must not delay hibernation.
-    #[doc(hidden)]
     pub async fn staying_idle<T>(&self, proposal: impl Future<Output = T>) -> T {
         let sleep = &self.published.sleep;
         let index = self.last_index();

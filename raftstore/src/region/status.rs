@@ -149,7 +149,6 @@ impl<M: StateMachine> Region<M> {
     }
 
     /// [`Status::leader_store`], without the cost of the rest.
-    #[doc(hidden)]
     pub fn leader_store(&self) -> Option<u64> {
         let metrics = self.raft.get()?.metrics();
         let metrics = metrics.borrow_watched();
@@ -157,7 +156,6 @@ impl<M: StateMachine> Region<M> {
     }
 
     /// The index of [`Status::applied`], or 0, without the cost of the rest.
-    #[doc(hidden)]
     pub fn applied_index(&self) -> u64 {
         self.published.applied_index()
     }

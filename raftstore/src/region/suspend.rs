@@ -27,8 +27,7 @@ impl<M: StateMachine> Region<M> {
 
     /// Keeps a replica that was just bootstrapped from campaigning for two election timeouts, so
     /// that another one becomes the first leader if it can. It still votes.
-    #[doc(hidden)]
-    pub fn defer_campaign(&self) {
+    pub(crate) fn defer_campaign(&self) {
         let Some(raft) = self.raft.get().cloned() else { return };
         let delay = self.config.election_max * 2;
         raft.runtime_config().elect(false);

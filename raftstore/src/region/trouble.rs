@@ -22,7 +22,6 @@ pub enum Trouble {
 
 impl<M: StateMachine> Region<M> {
     /// The worst trouble of this replica now. It sends no message, and wakes no replica.
-    #[doc(hidden)]
     pub fn trouble(&self) -> Option<Trouble> {
         let descriptor = self.descriptor();
         let voters = || descriptor.peers.iter().filter(|peer| peer.role == PeerRole::Voter);

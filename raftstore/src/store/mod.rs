@@ -121,7 +121,6 @@ impl<M: StateMachine> Store<M> {
     }
 
     /// The changes that the replicas of this store apply.
-    #[doc(hidden)]
     pub fn changes(&self) -> &Arc<ChangeFeed> {
         &self.0.changes
     }
@@ -143,7 +142,6 @@ impl<M: StateMachine> Store<M> {
 
     /// A number that grows after a Region has come or gone, changed its descriptor, or begun or
     /// ceased to serve here.
-    #[doc(hidden)]
     pub fn generation(&self) -> u64 {
         self.0.directory.generation()
     }
@@ -171,7 +169,6 @@ impl<M: StateMachine> Store<M> {
 
     /// The worst lack of disk space among the followers that the Regions led here need for their
     /// quorums. Followers refuse no entry, so their leader must refuse the writes.
-    #[doc(hidden)]
     pub fn quorum_shortage(&self) -> Shortage {
         let monitor = self.0.config.monitor.as_ref().filter(|it| it.knows_of_shortage());
         let Some(monitor) = monitor else { return Shortage::None };
@@ -188,20 +185,17 @@ impl<M: StateMachine> Store<M> {
     }
 
     /// The threads that wait for the disk.
-    #[doc(hidden)]
     #[inline]
     pub fn read_pool(&self) -> &ReadPool {
         &self.0.loader.pool
     }
 
     /// What brings the rows of commands into memory.
-    #[doc(hidden)]
     pub fn loader(&self) -> &Loader {
         &self.0.loader
     }
 
     /// The admission controller.
-    #[doc(hidden)]
     pub fn flow(&self) -> &FlowControl {
         &self.0.flow
     }
@@ -241,7 +235,6 @@ impl<M: StateMachine> Store<M> {
     ///
     /// # Errors
     /// The disk is full or has failed, or the store has shut down.
-    #[doc(hidden)]
     pub async fn sync_logs(&self) -> std::io::Result<()> {
         self.0.writer.synced_barrier().await
     }

@@ -267,7 +267,3 @@ impl Transport for NoPeers {
         })
     }
 }
-
-/// Former name of `neokv_raftstore::transport::MessageKind`.
-#[deprecated(note = "use `neokv_raftstore::transport::MessageKind`")]
-pub type Kind = MessageKind;

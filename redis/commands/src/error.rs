@@ -112,16 +112,13 @@ pub enum CommandError {
     #[error("ERR the command would write or return too much data; split it into smaller commands")]
     LimitExceeded,
     /// NeoKV refuses what Redis would do. The text has its code.
-    #[doc(hidden)]
     #[error("{0}")]
     Unsupported(Cow<'static, str>),
     /// The command needs keys of another Region or slot. The text has its code.
-    #[doc(hidden)]
     #[error("{0}")]
     CrossRegion(Cow<'static, str>),
     /// A spanning transaction holds the key with this row in `metadata`. The request is undone as a
     /// whole, and runs again later.
-    #[doc(hidden)]
     #[error(
         "TRYAGAIN a key is locked by a transaction across Regions; the command was not executed"
     )]
@@ -171,7 +168,6 @@ impl CommandError {
     }
 
     /// A refusal of what Redis would do: `text` starts with the code.
-    #[doc(hidden)]
     pub fn unsupported(text: impl Into<Cow<'static, str>>) -> CommandError {
         CommandError::Unsupported(text.into())
     }
@@ -186,7 +182,6 @@ impl CommandError {
 
     /// Whether Redis could not give this error. No script expects it, so it ends the script and
     /// discards its writes.
-    #[doc(hidden)]
     pub fn aborts_script(&self) -> bool {
         use CommandError::{CrossRegion, LimitExceeded, Locked, OutOfRange, Unsupported};
         // `OutOfRange` is the limit on random elements, which is far higher in Redis.

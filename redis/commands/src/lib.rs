@@ -25,10 +25,8 @@
 //! | [`keyspace`] | what a user key is in terms of the engine's column families |
 //! | [`command`] | every data command: its declaration and its code |
 //! | [`machine`] | what a log entry means, and how a leader evaluates one in advance |
-//! | `compat` | what earlier releases promised; other modules only re-export it |
 
 pub mod command;
-mod compat;
 pub mod error;
 pub mod keyspace;
 pub mod machine;

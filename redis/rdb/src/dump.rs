@@ -30,19 +30,16 @@ impl<'a> Dump<'a> {
 
     /// Like [`Dump::open`], but accepts only what RESTORE does at format level 4: no version of
     /// Redis above 12, no stream with a wrong length, and no field expiry.
-    #[doc(hidden)]
     pub fn parse_at_level_4(payload: &'a [u8], limit: usize) -> Result<Dump<'a>, Error> {
         Dump::open_at(payload, limit, 4)
     }
 
     /// Like [`Dump::open`], but JSON is unsupported, as for RESTORE at format level 5.
-    #[doc(hidden)]
     pub fn parse_at_level_5(payload: &'a [u8], limit: usize) -> Result<Dump<'a>, Error> {
         Dump::open_at(payload, limit, 5)
     }
 
     /// Whether an unchecked payload begins like the value of a module, such as JSON.
-    #[doc(hidden)]
     pub fn is_module_value(payload: &[u8]) -> bool {
         payload.first() == Some(&types::MODULE)
     }

@@ -66,12 +66,10 @@
 //! | `libraries` | function libraries, and their payloads |
 //! | `module` | what a module keeps outside the keyspace |
 //! | `reader`, `writer`, `dump` | files and payloads |
-//! | `compat` | what earlier releases promised |
 
 #![deny(clippy::arithmetic_side_effects)]
 
 mod checksum;
-mod compat;
 mod decode;
 mod dump;
 mod encode;
@@ -87,8 +85,6 @@ mod string;
 mod value;
 mod writer;
 
-#[expect(deprecated, reason = "their released paths")]
-pub use compat::{Key, Kind, Record};
 pub use dump::{Dump, DumpBuilder};
 pub use error::Error;
 pub use format::needs_redis_8_8;

@@ -11,7 +11,6 @@ use crate::input::Input;
 const FIELD_BYTES: usize = size_of::<ModuleField>();
 
 /// One record of a module's auxiliary data. Only the module knows what its fields mean.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq)]
 pub struct ModuleData {
     /// The version of the module's encoding.
@@ -21,7 +20,6 @@ pub struct ModuleData {
 }
 
 /// One value that a module has saved.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq)]
 pub enum ModuleField {
     /// Signed or unsigned.

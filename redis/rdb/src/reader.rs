@@ -88,7 +88,6 @@ impl<R: Read> Reader<R> {
 
     /// The major version of Redis that the file names as its writer. Known once
     /// [`Reader::next_item`] has been called.
-    #[doc(hidden)]
     pub fn redis_major(&self) -> Option<u8> {
         self.redis_major
     }
@@ -101,7 +100,6 @@ impl<R: Read> Reader<R> {
 
     /// The data that the latest record has reported as [`Unsupported::ModuleData`]. `None` if it
     /// exceeds the limit, and after any other record.
-    #[doc(hidden)]
     pub fn module_data(&self) -> Option<&ModuleData> {
         self.module_data.as_ref()
     }
@@ -117,10 +115,6 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// The input is corrupt, truncated or unreadable.
     pub fn next_item(&mut self) -> Result<Option<Item>, Error> {
-        self.advance(true)
-    }
-
-    pub(crate) fn advance(&mut self, reads_json: bool) -> Result<Option<Item>, Error> {
         self.elements_lossy(|_| Ok::<(), Error>(()))?;
         self.library = None;
         self.module_data = None;
@@ -155,7 +149,7 @@ impl<R: Read> Reader<R> {
                     return Ok(Some(Item::Unsupported { what, key: None }));
                 }
                 opcode @ 0x80.. => return Err(Error::UnknownType(opcode)),
-                type_byte => return self.key(type_byte, expire_ms, metadata, reads_json).map(Some),
+                type_byte => return self.key(type_byte, expire_ms, metadata).map(Some),
             }
         }
         Ok(None)
@@ -243,10 +237,9 @@ impl<R: Read> Reader<R> {
         type_byte: u8,
         expire_ms: Option<u64>,
         metadata: Vec<Difference>,
-        reads_json: bool,
     ) -> Result<Item, Error> {
         let (database, name) = (self.database, self.input.string()?);
-        Ok(match decode::begin(&mut self.input, type_byte, self.version, reads_json)? {
+        Ok(match decode::begin(&mut self.input, type_byte, self.version, true)? {
             Ok(encoding) => {
                 let kind = encoding.kind;
                 self.value = Some((encoding, metadata));

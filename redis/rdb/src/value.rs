@@ -4,7 +4,6 @@ use std::fmt;
 
 /// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ValueType {
     /// One or more [`Element::Bytes`].
     String,

@@ -50,7 +50,6 @@ impl<W: Write> Writer<W> {
     }
 
     /// Begins a file that gets the version of Redis 7.4, not of Valkey 9, if fields expire.
-    #[doc(hidden)]
     pub fn for_redis(sink: W) -> Writer<W> {
         Writer { is_for_redis: true, ..Writer::new(sink) }
     }

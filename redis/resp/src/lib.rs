@@ -62,7 +62,6 @@
 //! | `parser` | from bytes to commands |
 //! | `reply` | from replies to bytes |
 //! | [`client`] | the other side: from bytes to replies |
-//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # What a hostile peer can cost
 //!
@@ -76,17 +75,14 @@
 //! RESP3 attributes (`|`), streamed strings and streamed aggregates: Redis 7.0 sends none of them.
 
 pub mod client;
-mod compat;
 mod double;
 mod error;
 pub mod inline;
 mod number;
 mod parser;
 mod reply;
-#[doc(hidden)]
 pub mod text;
 
-pub use compat::*;
 pub use double::format_double;
 pub use error::ProtocolError;
 pub use number::parse_integer;

@@ -131,7 +131,6 @@ impl Parser {
     }
 
     /// Bytes that the finished arguments of an incomplete command take.
-    #[doc(hidden)]
     #[must_use]
     pub fn held(&self) -> usize {
         let arriving = if let State::Bulk { length, .. } = self.state { length } else { 0 };

@@ -101,7 +101,6 @@ impl Interpreter {
     /// Drops the libraries, with their variables, that were deleted or loaded again since the last
     /// call. The caller counts changes by `generation`. `loaded_in` returns the generation in which
     /// a source was last loaded, if it still is.
-    #[doc(hidden)]
     pub fn update_libraries(&mut self, generation: u64, loaded_in: impl Fn(&Bytes) -> Option<u64>) {
         let seen = std::mem::replace(&mut self.generation, generation);
         if seen != generation {
@@ -182,7 +181,6 @@ impl Interpreter {
 
     /// Whether the last run has met a limit that is lower than in Redis, such as on nesting. If its
     /// reply is an error, the caller discards its writes. Asking resets it.
-    #[doc(hidden)]
     pub fn take_met_limit(&mut self) -> bool {
         with_run(&self.lua, |run| std::mem::take(&mut run.has_met_limit))
     }

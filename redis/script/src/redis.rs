@@ -40,7 +40,6 @@ pub trait Host {
     }
 
     /// How long the last call has waited for others. That does not count against the time limit.
-    #[doc(hidden)]
     fn take_waited(&mut self) -> Duration {
         Duration::ZERO
     }

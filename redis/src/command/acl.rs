@@ -13,23 +13,20 @@ use neokv_resp::Reply;
 use tokio_rustls::rustls::crypto::ring::default_provider;
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec, args, catalog};
+use super::declare::{SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args, catalog};
 use crate::access::acl::{self, AT, CATEGORIES, DEFAULT, DEFAULT_ID, RuleError, Selector, User};
 use crate::access::schema::OPEN_NAMESPACE;
-use crate::command::table::Declared;
 use crate::error::{CommandError, shown};
 use crate::keyspace::ReplyLimit;
 use crate::number;
 use crate::process::identity;
 
-neokv_commands::released_table!();
-
 /// ACL.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
+pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "acl", -2, Container, [], "6.0.0", "Depends on which subcommand is run",
         "Manage the users of this namespace and their permissions.",
-        subcommands: specs! { Server;
+        subcommands: commands! { Server;
             "acl|cat", -2, session!(categories), [NoScript Loading Stale], "6.0.0",
                 "O(N) for N supported commands",
                 "List the command categories, or the commands of one.",
@@ -41,8 +38,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
                 arguments: &[string("username").multiple()],
                 help: &["DELUSER <name> [...]", "    Deletes users and closes their connections."],
                 level: LEVEL,
-                +roles: &[ForTenants],
-                +is_secret: |_, at| at > 1;
+                roles: &[ForTenants],
+                is_secret: Some(|_, at| at > 1);
             "acl|dryrun", -4, session!(dry_run), [Admin NoScript Loading Stale], "7.0.0",
                 "O(N) for N rules",
                 "Tell whether a user may run a command, without running it.",
@@ -53,8 +50,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
                     "DRYRUN <name> <command> [<arg> ...]",
                     "    Returns OK if the user may run the command, or else the reason.",
                 ],
-                +roles: &[ForTenants],
-                +is_secret: |_, at| at > 3;
+                roles: &[ForTenants],
+                is_secret: Some(|_, at| at > 3);
             "acl|genpass", -2, session!(generate), [NoScript Loading Stale], "6.0.0", "O(1)",
                 "Return a random password in hexadecimal, of 256 bits by default.",
                 arguments: &[integer("bits").optional()],
@@ -68,20 +65,20 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
                     ("7.0.0", "Shows selectors, and key and channel patterns as rules."),
                 ],
                 help: &["GETUSER <name>", "    Shows a user's flags, password hashes and rules."],
-                +roles: &[ForTenants],
-                +is_secret: |_, at| at > 1;
+                roles: &[ForTenants],
+                is_secret: Some(|_, at| at > 1);
             "acl|help", 2, session!(subcommand_help), [Loading Stale], "6.0.0", "O(1)",
                 "List the ACL subcommands.";
             "acl|list", 2, session!(list), [Admin NoScript Loading Stale], "6.0.0",
                 "O(N) for N users",
                 "Describe every user by a line of an ACL file.",
                 help: &["LIST", "    Describes every user by a line of an ACL file."],
-                +roles: &[ForTenants];
+                roles: &[ForTenants];
             "acl|load", 2, session!(|_, _| Err(CommandError::custom(NO_LOAD))),
                 [Admin NoScript Loading Stale], "6.0.0", "O(1)",
                 "Not supported; load an ACL file with neoctl import-users.",
                 help: &["LOAD", "    Not supported; load an ACL file with neoctl import-users."],
-                +roles: &[ForTenants];
+                roles: &[ForTenants];
             "acl|log", -2, session!(log), [Admin NoScript Loading Stale], "6.0.0",
                 "O(N) for N entries in the reply",
                 "Return or clear the commands and logins that this node has refused.",
@@ -90,12 +87,12 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
                     "LOG [<count>|RESET]",
                     "    Returns the latest refusals, 10 by default, or removes all.",
                 ],
-                +roles: &[ForTenants];
+                roles: &[ForTenants];
             "acl|save", 2, session!(|_, _| Err(CommandError::custom(NO_SAVE))),
                 [Admin NoScript Loading Stale], "6.0.0", "O(1)",
                 "Not supported, because every change of a user is durable already.",
                 help: &["SAVE", "    Not supported; every change is durable already."],
-                +roles: &[ForTenants];
+                roles: &[ForTenants];
             "acl|setuser", -3, session!(set), [Admin NoScript Loading Stale], "6.0.0",
                 "O(N) for N rules",
                 "Create or change a user, durably and on all stores.",
@@ -106,13 +103,13 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
                 ],
                 help: &["SETUSER <name> [<rule> ...]", "    Creates a user, or changes its rules."],
                 level: LEVEL,
-                +roles: &[ForTenants],
-                +is_secret: |_, at| at > 1;
+                roles: &[ForTenants],
+                is_secret: Some(|_, at| at > 1);
             "acl|users", 2, session!(names), [Admin NoScript Loading Stale], "6.0.0",
                 "O(N) for N users",
                 "List the names of all users.",
                 help: &["USERS", "    Lists the names of all users."],
-                +roles: &[ForTenants];
+                roles: &[ForTenants];
             "acl|whoami", 2, session!(who_am_i), [NoScript Loading Stale], "6.0.0", "O(1)",
                 "Return the name of this connection's user.",
                 help: &["WHOAMI", "    Returns the name of this connection's user."],
@@ -236,7 +233,7 @@ fn dry_run(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let (user, call) = (named(cx, args).ok_or_else(|| missing("User", 2))?, args::rest(args, 3));
     let (_, command) = cx.commands.find(call).map_err(|_| missing("Command", 3))?;
     command.check_arity(call)?;
-    Ok(match user.permissions.check(command.spec(), call) {
+    Ok(match user.permissions.check(command, call) {
         _ if !check::is_available(command, cx.session.namespace()) => {
             Reply::bulk(check::NOT_FOR_TENANTS)
         }

@@ -6,23 +6,20 @@ use std::time::Duration;
 use neokv_resp::{Reply, parse_integer};
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, session, specs};
-use super::{Args, Command, CommandResult, CommandSpec, Handler, args, pubsub};
+use super::declare::{SessionCx, commands, session};
+use super::{Args, Command, CommandResult, Handler, args, pubsub};
 use crate::access::acl::Visibility;
-use crate::command::table::Declared;
 use crate::error::CommandError;
 use crate::namespace::parse_database;
 use crate::session::ReplyMode;
 use crate::state::admin::CommandLog;
 use crate::state::host::Host;
 
-neokv_commands::released_table!();
-
 /// The commands of this file. PAUSE and UNPAUSE are declared with CLIENT.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
+pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "commandlog", -2, Container, [], "8.1.0", "Depends on which subcommand is run",
         "Inspect the commands on this node that were slow, or had a large request or reply.",
-        subcommands: specs! { Server;
+        subcommands: commands! { Server;
             "commandlog|get", 4, session!(logged_entries), [Admin Loading Stale], "8.1.0",
                 "O(N) for N entries in the reply",
                 "Return the latest entries of a log, newest first; all for -1.",
@@ -61,7 +58,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
     "monitor", 1, session!(monitor), [Admin NoScript Loading Stale], "1.0.0", "O(1)",
         "Stream the commands that other clients of the default namespace send to this node.",
         level: APPLICATIONS,
-        +roles: &[NotQueued, ShowsTraffic];
+        roles: &[NotQueued, ShowsTraffic];
     "shutdown", -1, session!(shutdown), [Admin NoScript Loading Stale NoMulti AllowBusy], "1.0.0",
         "O(1)",
         "Stop this node as SIGTERM does; the connection closes without a reply.",
@@ -72,10 +69,10 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
         ],
         history: &[("7.0.0", "Accepts `NOW`, `FORCE` and `ABORT`.")],
         level: APPLICATIONS,
-        +roles: &[ShutsDown];
+        roles: &[ShutsDown];
     "slowlog", -2, Container, [], "2.2.12", "Depends on which subcommand is run",
         "Inspect the commands that took long on this node.",
-        subcommands: specs! { Server;
+        subcommands: commands! { Server;
             "slowlog|get", -2, session!(slow_entries), [Admin Loading Stale], "2.2.12",
                 "O(N) for N entries in the reply",
                 "Return the latest slow commands, newest first.",
@@ -109,7 +106,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
         arguments: &[integer("index1"), integer("index2")],
         categories: &["@keyspace", "@dangerous"],
         level: APPLICATIONS,
-        +roles: &[SwapsDatabases, NotQueued];
+        roles: &[SwapsDatabases, NotQueued];
 };
 
 /// The reply to SWAPDB on a store of a cluster.
@@ -168,7 +165,7 @@ fn slow_entries(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 /// only names and times, and its accounts usually have neither keys nor channels.
 fn visible_entries(cx: &SessionCx<'_>, args: &Args, mut entries: Vec<Reply>) -> CommandResult {
     let (_, reader) = cx.commands.find(args).map_err(|_| CommandError::Syntax)?;
-    let visibility = cx.session.user().map(|user| user.permissions.visibility(reader.spec(), args));
+    let visibility = cx.session.user().map(|user| user.permissions.visibility(reader, args));
     let Some(visibility) = visibility.filter(|it| *it != Visibility::Everything) else {
         return Ok(Reply::Array(entries));
     };

@@ -59,19 +59,17 @@ use neokv_resp::{Reply, parse_integer};
 
 use self::view::{ClusterView, NodeView, Served, append};
 use super::container::subcommand_help;
-use super::declare::{SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::View;
 use crate::number;
 
-neokv_commands::released_table!();
-
 /// CLUSTER.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Cluster;
+pub(crate) const COMMANDS: &[Command] = commands! { Cluster;
     "cluster", -2, Container, [], "3.0.0", "Depends on which subcommand is run",
         "Inspect slots, nodes and Raft connections.",
-        subcommands: specs! { Cluster;
+        subcommands: commands! { Cluster;
             "cluster|countkeysinslot", 3, Read(count_keys_in_slot, Latest), [Stale], "3.0.0",
                 "O(1)",
                 "Return the key count of a slot, as tracked by the Region that owns it.",
@@ -102,7 +100,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Cluster;
                 "Return the hash slot of a key.",
                 arguments: &[string("key")],
                 help: &["KEYSLOT <key>", "    Returns the hash slot of the key."],
-                +in_script: |_, args| key_slot(args);
+                in_script: Some(|_, args| key_slot(args));
             "cluster|links", 2, session!(links), [Stale], "7.0.0", "O(N) for N nodes",
                 "List this node's Raft connections, one per peer and direction.",
                 tips: &["nondeterministic_output"],

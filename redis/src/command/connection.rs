@@ -22,26 +22,24 @@ use bytes::Bytes;
 use neokv_resp::{Protocol, Reply};
 
 use super::acl::check;
-use super::declare::{SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args};
 use crate::error::{CommandError, shown};
 use crate::number;
 use crate::process::clock;
 
-neokv_commands::released_table!();
-
 /// The connection's commands. CLIENT is in [`mod@client`].
-pub(crate) const SPECS: &[CommandSpec] = specs! { Connection;
+pub(crate) const COMMANDS: &[Command] = commands! { Connection;
     "ping", -1, session!(ping), [Fast], "1.0.0", "O(1)",
         "Reply with PONG, or with the message if there is one.",
         arguments: &[string("message").optional()],
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-        +roles: &[ForSubscribers],
-        +in_script: |_, args| pong(args);
+        roles: &[ForSubscribers],
+        in_script: Some(|_, args| pong(args));
     "echo", 2, session!(|_, args| pong(args)), [Loading Stale Fast], "1.0.0", "O(1)",
         "Echo the given message back to the client.",
         arguments: &[string("message")],
-        +in_script: |_, args| pong(args);
+        in_script: Some(|_, args| pong(args));
     "hello", -1, session!(hello), [NoScript Loading Stale Fast NoAuth AllowBusy], "6.0.0", "O(1)",
         "Select RESP2 or RESP3, optionally authenticate, and return server details.",
         arguments: &[
@@ -55,25 +53,25 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Connection;
         history: &[
             ("6.2.0", "`HELLO` without arguments is valid and keeps the current protocol."),
         ],
-        +roles: &[NotQueued],
-        +is_secret: follows_auth;
+        roles: &[NotQueued],
+        is_secret: Some(follows_auth);
     "auth", -2, session!(auth), [NoScript Loading Stale Fast NoAuth AllowBusy], "1.0.0",
         "O(N) for N namespaces",
         "Authenticate as an ACL user, or with the server password or a namespace token.",
         arguments: &[string("username").optional().since("6.0.0"), string("password")],
         history: &[("6.0.0", "A user name may precede the password.")],
-        +roles: &[NotQueued],
-        +is_secret: |_, at| at > 0;
+        roles: &[NotQueued],
+        is_secret: Some(|_, at| at > 0);
     "quit", -1, session!(quit), [NoScript Loading Stale Fast NoAuth AllowBusy], "1.0.0", "O(1)",
         "Reply with OK, then disconnect.",
-        +roles: &[Resets, ForSubscribers];
+        roles: &[Resets, ForSubscribers];
     "reset", 1, session!(reset), [NoScript Loading Stale Fast NoAuth AllowBusy], "6.2.0", "O(1)",
         "Restore this connection's initial state, including its authentication.",
-        +roles: &[Resets, ForSubscribers];
+        roles: &[Resets, ForSubscribers];
     "select", 2, session!(select), [Loading Stale Fast], "1.0.0", "O(1)",
         "Switch this connection to one of the databases 0 to 15.",
         arguments: &[integer("index")],
-        +roles: &[Selects];
+        roles: &[Selects];
     "readonly", 1, session!(readonly), [Loading Stale Fast], "3.0.0", "O(1)",
         "Let followers serve this connection's reads.",
         categories: &["@connection"],
@@ -86,12 +84,12 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Connection;
         "Let this node accept the next command even if it is a follower of the key's Region.",
         categories: &["@connection"],
         group: CommandGroup::Cluster,
-        +roles: &[Asks];
+        roles: &[Asks];
     "time", 1, session!(time), [Loading Stale Fast], "2.6.0", "O(1)",
         "Return this node's clock as Unix seconds and microseconds.",
         tips: &["nondeterministic_output"],
         group: CommandGroup::Server,
-        +in_script: |now_ms, _| Ok(time_reply(Duration::from_millis(now_ms)));
+        in_script: Some(|now_ms, _| Ok(time_reply(Duration::from_millis(now_ms))));
 };
 
 fn ping(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
@@ -205,7 +203,7 @@ fn hello(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let role = if super::sentinel::replica_of(cx.host).is_some() { "replica" } else { "master" };
     let fields = [
         ("server", Reply::bulk("redis")),
-        ("version", Reply::bulk(cx.host.settings().options().redis_version)),
+        ("version", Reply::bulk(cx.host.settings().config.redis_version)),
         ("proto", Reply::Integer(i64::from(session.protocol.version()))),
         ("id", Reply::count(session.client.id)),
         ("mode", Reply::bulk(mode)),

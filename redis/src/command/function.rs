@@ -8,9 +8,9 @@ use neokv_encoding::catalog::{LEVEL, LIBRARIES, MAX_BYTES};
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, session, specs};
+use super::declare::{SessionCx, commands, session};
 use super::script::{ARGS, NUMKEYS, keys_and_args, kill_elsewhere};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::{Args, Command, CommandResult, args};
 use crate::catalog::functions::{self, Change, Entry, Function, Policy};
 use crate::error::{CommandError, shown};
 use crate::keyspace::glob::Pattern;
@@ -19,26 +19,26 @@ use crate::number;
 use crate::peers::rpc::{Question, Response, RunningFunction};
 
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Scripting;
+pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
     "fcall", -3, Evaluated, [NoScript Stale SkipMonitor NoMandatoryKeys], "7.0.0",
         "Depends on the function",
         "Run a function of a library atomically on the leader; only its writes are replicated.",
         keys: &[counted_at(2, &[Rw, Access, Update]).note("A function may write any key")],
         arguments: &[string("function"), NUMKEYS, KEYS.optional(), ARGS],
         level: LEVEL,
-        +roles: &[CallsFunction],
-        +with_source: "fcall";
+        roles: &[CallsFunction],
+        with_source: Some("fcall");
     "fcall_ro", -3, Evaluated, [ReadOnly NoScript Stale SkipMonitor NoMandatoryKeys], "7.0.0",
         "Depends on the function",
         "Run a function that has the flag no-writes.",
         keys: &[counted_at(2, &[Ro, Access]).note("A function may read any of its keys")],
         arguments: &[string("function"), NUMKEYS, KEYS.optional(), ARGS],
         level: LEVEL,
-        +roles: &[CallsFunction],
-        +with_source: "fcall_ro";
+        roles: &[CallsFunction],
+        with_source: Some("fcall_ro");
     "function", -2, Container, [], "7.0.0", "Depends on which subcommand is run",
         "Manage the function libraries of this namespace.",
-        subcommands: specs! { Scripting;
+        subcommands: commands! { Scripting;
             "function|delete", 3, session!(delete), [Write NoScript], "7.0.0",
                 "O(N) for N bytes of libraries",
                 "Delete a library and its functions on all stores.",
@@ -46,7 +46,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Scripting;
                 tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
                 help: &["DELETE <library>", "    Deletes a library."],
                 level: LEVEL,
-                +roles: &[ChangesLibraries];
+                roles: &[ChangesLibraries];
             "function|dump", 2, session!(dump), [NoScript], "7.0.0",
                 "O(N) for N bytes of libraries",
                 "Return all libraries as a payload for FUNCTION RESTORE.",
@@ -59,7 +59,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Scripting;
                 tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
                 help: &["FLUSH [ASYNC|SYNC]", "    Deletes all libraries."],
                 level: LEVEL,
-                +roles: &[ChangesLibraries];
+                roles: &[ChangesLibraries];
             "function|help", 2, session!(subcommand_help), [Loading Stale], "7.0.0", "O(1)",
                 "List the FUNCTION subcommands.";
             "function|kill", 2, session!(kill), [NoScript AllowBusy], "7.0.0", "O(1)",
@@ -87,7 +87,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Scripting;
                 tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
                 help: &["LOAD [REPLACE] <code>", "    Adds a library, or replaces one."],
                 level: LEVEL,
-                +roles: &[ChangesLibraries];
+                roles: &[ChangesLibraries];
             "function|restore", -3, session!(restore), [Write DenyOom NoScript], "7.0.0",
                 "O(N) for N bytes of libraries",
                 "Store all libraries of a FUNCTION DUMP payload, or none.",
@@ -102,7 +102,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Scripting;
                     "    Adds the libraries that DUMP has returned.",
                 ],
                 level: LEVEL,
-                +roles: &[ChangesLibraries];
+                roles: &[ChangesLibraries];
             "function|stats", 2, session!(stats), [NoScript AllowBusy], "7.0.0",
                 "O(N) for N functions",
                 "Show the function that has been running longest, and count the libraries.",

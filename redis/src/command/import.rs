@@ -6,18 +6,17 @@
 //! through restarts, splits and moves.
 
 pub use neokv_commands::command::import::{CONFLICT, KEY_PREFIX, MORE, NOT_RUN, SPLIT};
-#[doc(hidden)]
 pub use neokv_commands::command::import::{DELETE_EMPTY, KEEP_EMPTY, UNKNOWN_RESULT};
 use neokv_encoding::catalog::LEVEL;
 use neokv_resp::Reply;
 
-use super::declare::{SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec, args, catalog};
+use super::declare::{SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args, catalog};
 use crate::access::schema::Schema;
 use crate::error::CommandError;
 
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
+pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "importmode", -1, session!(importmode), [NoScript], "7.2.0", "O(1)",
         "Stop or resume the removal of this namespace's expired keys, or tell if it is stopped.",
         categories: &["@admin", "@dangerous"],

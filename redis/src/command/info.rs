@@ -22,22 +22,20 @@ use neokv_resp::Reply;
 
 pub(crate) use self::sections::human;
 pub use self::sections::{InfoSource, SECTIONS, Section, render};
-use super::declare::{SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args};
 use crate::state::facts::{Activity, Facts};
 use crate::state::host::Host;
 
-neokv_commands::released_table!();
-
 /// INFO. CONFIG is in [`mod@config`].
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
+pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "info", -1, session!(info), [Loading Stale], "1.0.0", "O(1)",
         "Return this node's status and statistics as text, grouped in sections.",
         arguments: &[string("section").optional().multiple()],
         history: &[("7.0.0", "Accepts multiple section names.")],
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         categories: &["@dangerous"],
-        +roles: &[CountsKeys, DescribesNode, ForSentinels];
+        roles: &[CountsKeys, DescribesNode, ForSentinels];
 };
 
 fn info(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {

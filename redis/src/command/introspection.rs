@@ -21,23 +21,20 @@ use neokv_resp::Reply;
 use super::container::subcommand_help;
 use super::declare::argument::{Argument, ArgumentKind};
 use super::declare::keys::{self, FindKeys, KeyFlag, KeySpec};
-use super::declare::{Change, Flag, SessionCx, session, specs};
-use super::{Args, Command, CommandResult, CommandSpec, args};
+use super::declare::{Change, Flag, SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args};
 use crate::access::acl::categories;
-use crate::command::table::Declared;
 use crate::error::CommandError;
 use crate::keyspace::glob::Pattern;
 use crate::keyspace::reply_limit::{ReplyLimit, reply_bytes};
 
-neokv_commands::released_table!();
-
 /// COMMAND.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
+pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "command", -1, session!(command), [Loading Stale], "2.8.13", "O(N) for N supported commands",
         "Describe every supported command, as COMMAND INFO does.",
         tips: &["nondeterministic_output_order"],
         categories: &["@connection"],
-        subcommands: specs! { Server;
+        subcommands: commands! { Server;
             "command|count", 2, session!(count), [Loading Stale], "2.8.13", "O(1)",
                 "Report how many commands are supported, not counting subcommands.",
                 categories: &["@connection"],
@@ -281,7 +278,7 @@ fn document(command: &'static Command) -> Reply {
     let mut fields = vec![
         ("summary", text(command.summary)),
         ("since", text(command.since)),
-        ("group", text(command.spec().group_name())),
+        ("group", text(command.group_name())),
         ("complexity", text(command.complexity)),
     ];
     if let Some((since, replacement)) = command.deprecated {
@@ -368,7 +365,7 @@ fn get_keys_and_flags(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let words = args::rest(args, 2);
     let command = command_with_keys(cx, words)?;
     let pairs = command.keys.iter().flat_map(|spec| {
-        let flags = command.spec().key_flags.map_or(spec.flags, |in_call| in_call(words));
+        let flags = command.key_flags.map_or(spec.flags, |in_call| in_call(words));
         let keys = spec.indexes(words).filter_map(|at| words.get(at));
         keys.map(move |key| Reply::Array(vec![Reply::Bulk(key.clone()), key_flags(flags)]))
     });

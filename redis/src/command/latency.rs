@@ -3,8 +3,8 @@
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args};
 
 /// The only event of the latency monitor. Redis's others are about forks, eviction and its files.
 const EVENT: &str = "command";
@@ -12,13 +12,11 @@ const EVENT: &str = "command";
 const SPECIAL: &[&str] =
     &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"];
 
-neokv_commands::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
+pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "latency", -2, Container, [], "2.8.13", "Depends on which subcommand is run",
         "Inspect how long commands take on this node.",
-        subcommands: specs! { Server;
+        subcommands: commands! { Server;
             "latency|doctor", 2, session!(doctor), [Admin NoScript Loading Stale], "2.8.13", "O(1)",
                 "Summarize the latency spikes in words.",
                 tips: SPECIAL,

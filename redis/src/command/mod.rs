@@ -48,13 +48,8 @@ pub mod table;
 mod timestamp;
 pub mod transaction;
 
-#[doc(hidden)]
-pub use self::declare::CommandSpec;
-#[doc(hidden)]
 pub use neokv_commands::command::spanning;
 pub use neokv_commands::command::{
     Args, Command, CommandError, CommandResult, Handler, args, expiry, hash, keys, list, numeric,
     scan, server, set, set_algebra, string, zset,
 };
-
-pub use crate::compat::command::*;

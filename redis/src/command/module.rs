@@ -5,8 +5,8 @@ use neokv_encoding::level;
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec};
+use super::declare::{SessionCx, commands, session};
+use super::{Args, Command, CommandResult};
 
 /// A family of commands that is a module in Redis.
 pub(super) struct Module {
@@ -27,10 +27,10 @@ pub(super) const MODULES: [Module; 2] = [
 pub(super) const VERSION: i64 = 80004;
 
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
+pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "module", -2, Container, [], "4.0.0", "Depends on which subcommand is run",
         "Answer tools that ask for modules. None can be loaded.",
-        subcommands: specs! { Server;
+        subcommands: commands! { Server;
             "module|help", 2, session!(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
                 "List the MODULE subcommands.";
             "module|list", 2, session!(list), [Admin NoScript], "4.0.0", "O(1)",
@@ -38,7 +38,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
                 tips: &["nondeterministic_output_order"],
                 help: &["LIST", "    Lists the built-in JSON and search commands as modules."];
         },
-        +unsupported: "ERR unknown subcommand: modules are not supported, only MODULE LIST";
+        unsupported: Some("ERR unknown subcommand: modules are not supported, only MODULE LIST");
 };
 
 fn list(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {

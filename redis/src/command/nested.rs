@@ -1,7 +1,6 @@
 //! Commands that arrive inside something else: a transaction, a script or a proxy's request.
 
 use crate::command::declare::{Flag, Role};
-use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler, args, table};
 use crate::error::CommandError;
 

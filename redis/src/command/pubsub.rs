@@ -4,71 +4,69 @@ use bytes::Bytes;
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
-use super::declare::{Role, SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{Role, SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args};
 use crate::clients::pubsub::{ChannelKind, Message, Subscriber};
 use crate::command::table;
 use crate::error::CommandError;
 use crate::keyspace::glob::Pattern;
 
-neokv_commands::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { PubSub;
+pub(crate) const COMMANDS: &[Command] = commands! { PubSub;
     "subscribe", -2, session!(subscribe), [PubSub NoScript Loading Stale], "2.0.0",
         "O(N) for N channels",
         "Receive the messages of these channels, from all stores.",
         arguments: &[string("channel").multiple()],
         level: APPLICATIONS,
-        +roles: &[Subscribes, ForSubscribers, NotQueued];
+        roles: &[Subscribes, ForSubscribers, NotQueued];
     "psubscribe", -2, session!(subscribe), [PubSub NoScript Loading Stale], "2.0.0",
         "O(N) for N patterns",
         "Receive the messages of all channels that match these glob patterns.",
         arguments: &[block("pattern", &[pattern("pattern")]).multiple()],
         level: APPLICATIONS,
-        +roles: &[Subscribes, Patterns, ForSubscribers, NotQueued];
+        roles: &[Subscribes, Patterns, ForSubscribers, NotQueued];
     "ssubscribe", -2, session!(subscribe), [PubSub NoScript Loading Stale], "7.0.0",
         "O(N) for N channels",
         "Receive the messages that SPUBLISH sends to these channels.",
         keys: &[all(&[NotKey])],
         arguments: &[string("shardchannel").multiple()],
         level: APPLICATIONS,
-        +roles: &[Subscribes, Sharded, ForSubscribers, NotQueued];
+        roles: &[Subscribes, Sharded, ForSubscribers, NotQueued];
     "unsubscribe", -1, session!(unsubscribe), [PubSub NoScript Loading Stale], "2.0.0",
         "O(N) for N channels",
         "End the subscriptions to these channels, or to all.",
         arguments: &[string("channel").optional().multiple()],
         level: APPLICATIONS,
-        +roles: &[ForSubscribers, NotQueued, Essential];
+        roles: &[ForSubscribers, NotQueued, Essential];
     "punsubscribe", -1, session!(unsubscribe), [PubSub NoScript Loading Stale], "2.0.0",
         "O(N+M) for N patterns given and M subscribed",
         "End the subscriptions to these patterns, or to all.",
         arguments: &[pattern("pattern").optional().multiple()],
         level: APPLICATIONS,
-        +roles: &[Patterns, ForSubscribers, NotQueued, Essential];
+        roles: &[Patterns, ForSubscribers, NotQueued, Essential];
     "sunsubscribe", -1, session!(unsubscribe), [PubSub NoScript Loading Stale], "7.0.0",
         "O(N) for N channels",
         "End the subscriptions to these shard channels, or to all.",
         keys: &[all(&[NotKey])],
         arguments: &[string("shardchannel").optional().multiple()],
         level: APPLICATIONS,
-        +roles: &[Sharded, ForSubscribers, NotQueued, Essential];
+        roles: &[Sharded, ForSubscribers, NotQueued, Essential];
     "publish", 3, session!(publish), [PubSub Loading Stale Fast], "2.0.0",
         "O(N+M) for N subscribers and M patterns",
         "Send a message to a channel; returns the number of subscribers.",
         arguments: &[string("channel"), string("message")],
         level: APPLICATIONS,
-        +roles: &[Publishes];
+        roles: &[Publishes];
     "spublish", 3, session!(publish), [PubSub Loading Stale Fast], "7.0.0",
         "O(N) for N subscribers",
         "Send a message to a shard channel; returns the number of subscribers.",
         keys: &[one(&[NotKey])],
         arguments: &[string("shardchannel"), string("message")],
         level: APPLICATIONS,
-        +roles: &[Publishes, Sharded];
+        roles: &[Publishes, Sharded];
     "pubsub", -2, Container, [], "2.8.0", "Depends on which subcommand is run",
         "Inspect the subscriptions; with --proxy, those of all stores.",
-        subcommands: specs! { PubSub;
+        subcommands: commands! { PubSub;
             "pubsub|channels", -2, session!(channels), [PubSub Loading Stale], "2.8.0",
                 "O(N) for N channels with subscribers",
                 "List the channels that have subscribers.",
@@ -89,13 +87,13 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { PubSub;
                 "List the shard channels that have subscribers.",
                 arguments: &[pattern("pattern").optional()],
                 help: &["SHARDCHANNELS [<pattern>]", "    Like CHANNELS, for shard channels."],
-                +roles: &[Sharded];
+                roles: &[Sharded];
             "pubsub|shardnumsub", -2, session!(count_subscribers), [PubSub Loading Stale], "7.0.0",
                 "O(N) for N shard channels",
                 "Count the subscribers of each shard channel.",
                 arguments: &[string("shardchannel").optional().multiple()],
                 help: &["SHARDNUMSUB [<channel> ...]", "    Like NUMSUB, for shard channels."],
-                +roles: &[Sharded];
+                roles: &[Sharded];
         };
 };
 
@@ -104,9 +102,9 @@ pub(super) const IN_INBOX: Reply = Reply::Push(Vec::new());
 
 /// The kind of channels that a call is about.
 fn kind_of(args: &Args) -> ChannelKind {
-    match table::spec_of_call(args) {
-        call if call.is(Role::Patterns) => ChannelKind::Pattern,
-        call if call.is(Role::Sharded) => ChannelKind::Shard,
+    match table::find_logged(args) {
+        Some(call) if call.is(Role::Patterns) => ChannelKind::Pattern,
+        Some(call) if call.is(Role::Sharded) => ChannelKind::Shard,
         _ => ChannelKind::Channel,
     }
 }
@@ -137,7 +135,7 @@ fn unsubscribe(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 /// An argument is missing.
 pub fn message(namespace: u32, args: &Args) -> Result<Message, CommandError> {
     let [name, channel, payload] = args else { return Err(CommandError::Syntax) };
-    let is_sharded = table::spec_named(name).is(Role::Sharded);
+    let is_sharded = table::lookup(name).is_some_and(|it| it.is(Role::Sharded));
     Ok(Message { namespace, is_sharded, channel: channel.clone(), payload: payload.clone() })
 }
 

@@ -12,7 +12,6 @@ use std::path::Path;
 
 use self::general::{GENERAL, MISSING};
 use super::{Command, table};
-use crate::command::table::Declared;
 
 /// The sections of the page.
 const GROUPS: &[(&str, &str)] = &[
@@ -70,8 +69,7 @@ fn row(left: &str, right: &str) -> String {
 
 /// The commands of a group, sorted by name, and their differences from Redis.
 fn section(group: &str, title: &str) -> String {
-    let mut commands: Vec<&Command> =
-        table::all().filter(|it| it.spec().group_name() == group).collect();
+    let mut commands: Vec<&Command> = table::all().filter(|it| it.group_name() == group).collect();
     commands.sort_by_key(|command| command.name);
     let mut text = format!("\n## {title}\n");
     text.push_str(&heading("command", "summary"));
@@ -128,11 +126,7 @@ fn commands_listed_as_missing_do_not_exist() {
 #[test]
 fn every_command_has_a_section() {
     for command in table::all() {
-        assert!(
-            GROUPS.iter().any(|(group, _)| *group == command.spec().group_name()),
-            "{}",
-            command.name
-        );
+        assert!(GROUPS.iter().any(|(group, _)| *group == command.group_name()), "{}", command.name);
     }
 }
 

@@ -9,25 +9,22 @@ use std::time::Duration;
 
 use neokv_resp::{Reply, parse_integer};
 
-use super::declare::{Role, SessionCx, session, specs};
-use super::{Args, Command, CommandResult, CommandSpec, args};
-use crate::command::table::Declared;
+use super::declare::{Role, SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::number;
 
-neokv_commands::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
+pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "replconf", -1, session!(replconf), [Admin NoScript Loading Stale AllowBusy], "3.0.0", "O(1)",
         "Announce with 'rdb-only 1' that SYNC is only wanted for its RDB file.";
     "sync", 1, session!(sync), [Admin NoScript NoMulti], "1.0.0", "O(N) for N stored rows",
         "Send a snapshot of a standalone server as an RDB file, for redis-cli --rdb.",
-        +roles: &[SendsRdb];
+        roles: &[SendsRdb];
     "role", 1, session!(role), [NoScript Loading Stale Fast], "2.8.12", "O(1)",
         "Report this node's role, with its applied log index.",
         categories: &["@admin", "@dangerous"],
-        +roles: &[Essential, ForSentinels];
+        roles: &[Essential, ForSentinels];
     "wait", 3, session!(|_, args| wait(args)), [], "3.0.0", "O(1)",
         "Block until enough followers have replicated this connection's writes; returns their \
          count.",
@@ -35,16 +32,16 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
         arguments: &[integer("numreplicas"), integer("timeout")],
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
         categories: &["@connection"],
-        +roles: &[AwaitsFollowers],
-        +in_script: |_, args| wait(args);
+        roles: &[AwaitsFollowers],
+        in_script: Some(|_, args| wait(args));
     "waitaof", 4, session!(|_, args| wait_for_sync(args)), [], "7.2.0", "O(1)",
         "Block until this connection's writes are synced to disk here and on enough followers.",
         group: CommandGroup::Generic,
         arguments: &[integer("numlocal"), integer("numreplicas"), integer("timeout")],
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
         categories: &["@connection"],
-        +roles: &[AwaitsFollowers, AwaitsSync],
-        +in_script: |_, args| wait_for_sync(args);
+        roles: &[AwaitsFollowers, AwaitsSync],
+        in_script: Some(|_, args| wait_for_sync(args));
 };
 
 /// The reply to a server that tries to become a replica.

@@ -9,9 +9,8 @@ use neokv_script::sha1_hex;
 
 use super::container::subcommand_help;
 use super::declare::argument::words::{integer, string};
-use super::declare::{Argument, Role, SessionCx, session, specs};
-use super::{Args, Command, CommandResult, CommandSpec, Handler, args};
-use crate::command::table::Declared;
+use super::declare::{Argument, Role, SessionCx, commands, session};
+use super::{Args, Command, CommandResult, Handler, args};
 use crate::error::CommandError;
 use crate::machine::Statement;
 use crate::number;
@@ -23,10 +22,8 @@ use crate::state::scripts::Scripts;
 pub(super) const NUMKEYS: Argument = integer("numkeys");
 pub(super) const ARGS: Argument = string("arg").optional().multiple();
 
-neokv_commands::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Scripting;
+pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
     "eval", -3, Evaluated, [NoScript Stale SkipMonitor NoMandatoryKeys], "2.6.0",
         "Depends on the script",
         "Run a Lua script atomically on the leader; only its writes are replicated.",
@@ -45,17 +42,17 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Scripting;
         keys: &[counted_at(2, &[Rw, Access, Update])],
         arguments: &[string("sha1"), NUMKEYS, KEYS.optional(), ARGS],
         level: APPLICATIONS,
-        +with_source: "eval";
+        with_source: Some("eval");
     "evalsha_ro", -3, Evaluated, [ReadOnly NoScript Stale SkipMonitor NoMandatoryKeys], "7.0.0",
         "Depends on the script",
         "Run a cached script that may not write.",
         keys: &[counted_at(2, &[Ro, Access])],
         arguments: &[string("sha1"), NUMKEYS, KEYS.optional(), ARGS],
         level: APPLICATIONS,
-        +with_source: "eval_ro";
+        with_source: Some("eval_ro");
     "script", -2, Container, [], "2.6.0", "Depends on which subcommand is run",
         "Manage cached and running Lua scripts.",
-        subcommands: specs! { Scripting;
+        subcommands: commands! { Scripting;
             "script|exists", -3, session!(exists), [NoScript], "2.6.0", "O(N) for N digests",
                 "Tell for each digest whether this node has its script.",
                 arguments: &[string("sha1").multiple()],
@@ -71,7 +68,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Scripting;
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 help: &["FLUSH [ASYNC|SYNC]", "    Empties the script cache."],
                 level: APPLICATIONS,
-                +roles: &[FlushesScripts];
+                roles: &[FlushesScripts];
             "script|help", 2, session!(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
                 "List the SCRIPT subcommands.";
             "script|kill", 2, session!(kill), [NoScript AllowBusy], "2.6.0", "O(1)",
@@ -86,7 +83,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Scripting;
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 help: &["LOAD <script>", "    Caches a script for EVALSHA without running it."],
                 level: APPLICATIONS,
-                +roles: &[LoadsScript];
+                roles: &[LoadsScript];
             "script|show", 3, session!(show), [NoScript], "8.0.0", "O(1)",
                 "Return the source of a script that this node has cached.",
                 arguments: &[string("sha1")],
@@ -126,7 +123,7 @@ pub fn resolve(
 /// Whether a command is EVALSHA or EVALSHA_RO.
 pub(crate) fn takes_digest(command: &Command) -> bool {
     matches!(command.handler, Handler::Evaluated)
-        && command.spec().with_source.is_some()
+        && command.with_source.is_some()
         && !command.is(Role::CallsFunction)
 }
 

@@ -15,8 +15,8 @@ use neokv_search::{Definition, KeyType, Search};
 
 use super::container::subcommand_help;
 use super::declare::argument::words::string;
-use super::declare::{Argument, SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec, args, catalog};
+use super::declare::{Argument, SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args, catalog};
 use crate::access::schema::LOADING;
 use crate::catalog::aliases;
 use crate::catalog::indexes::{self, Job, Listed, Task, refusal};
@@ -33,7 +33,7 @@ const COST: &str = "O(N) for N matching documents";
 const MAX_NAME_BYTES: usize = 1024;
 
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: SEARCH;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: SEARCH;
     "ft.create", -5, session!(create), [Write DenyOom NoScript], "8.0.0",
         "O(1); the existing keys are indexed in the background",
         "Create a search index on the hashes or JSON documents with some prefixes.",
@@ -44,13 +44,13 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: SEARCH;
             string("field").multiple(),
         ],
         categories: CATEGORY,
-        +roles: &[UsesIndexes];
+        roles: &[UsesIndexes];
     "ft.dropindex", -2, session!(drop_index), [Write NoScript], "8.0.0",
         "O(1), or O(N) for N deleted documents",
         "Delete a search index, and with DD its documents.",
         arguments: &[INDEX, token("DD").optional()],
         categories: DANGEROUS,
-        +roles: &[UsesIndexes, DropsIndex];
+        roles: &[UsesIndexes, DropsIndex];
     "ft.alter", -5, session!(alter), [Write DenyOom NoScript], "8.0.0",
         "O(1); the existing keys are indexed again in the background",
         "Add fields to a search index. Searches of its other fields go on meanwhile.",
@@ -63,65 +63,65 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: SEARCH;
         ],
         categories: CATEGORY,
         level: SEARCH_CHANGES,
-        +roles: &[UsesIndexes];
+        roles: &[UsesIndexes];
     "ft.aliasadd", 3, session!(add_alias), [Write DenyOom NoScript], "8.0.0", "O(1)",
         "Give a search index another name.",
         arguments: &[ALIAS, INDEX],
         categories: CATEGORY,
         level: SEARCH_CHANGES,
-        +roles: &[UsesIndexes];
+        roles: &[UsesIndexes];
     "ft.aliasupdate", 3, session!(update_alias), [Write DenyOom NoScript], "8.0.0", "O(1)",
         "Move an alias to another search index atomically, or add it.",
         arguments: &[ALIAS, INDEX],
         categories: CATEGORY,
         level: SEARCH_CHANGES,
-        +roles: &[UsesIndexes];
+        roles: &[UsesIndexes];
     "ft.aliasdel", 2, session!(delete_alias), [Write NoScript], "8.0.0", "O(1)",
         "Delete an alias of a search index.",
         arguments: &[ALIAS],
         categories: CATEGORY,
         level: SEARCH_CHANGES,
-        +roles: &[UsesIndexes];
+        roles: &[UsesIndexes];
     "ft.aliaslist", 2, session!(list_aliases), [NoScript], "8.10.0", "O(N) for N aliases",
         "List the aliases of a search index.",
         arguments: &[INDEX],
         categories: CATEGORY,
-        +roles: &[UsesIndexes];
+        roles: &[UsesIndexes];
     "ft.search", -3, session!(search), [ReadOnly NoScript], "8.0.0", COST,
         "Find the documents that match a query. It sees every acknowledged write.",
         arguments: &[INDEX, string("query"), string("option").optional().multiple()],
         categories: CATEGORY,
-        +roles: &[UsesIndexes, Searches];
+        roles: &[UsesIndexes, Searches];
     "ft.aggregate", -3, session!(aggregate), [ReadOnly NoScript], "8.0.0", COST,
         "Group, compute, filter and sort the documents that match a query.",
         arguments: &[INDEX, string("query"), string("step").optional().multiple()],
         categories: CATEGORY,
-        +roles: &[UsesIndexes, Searches];
+        roles: &[UsesIndexes, Searches];
     "ft.tagvals", 3, session!(tags), [ReadOnly NoScript], "8.0.0", "O(N) for N tags",
         "List the different tags in a field of a search index.",
         arguments: &[INDEX, string("field")],
         categories: DANGEROUS,
         level: SEARCH_CHANGES,
-        +roles: &[UsesIndexes, Searches];
+        roles: &[UsesIndexes, Searches];
     "ft.info", 2, session!(info), [NoScript], "8.0.0", "O(1)",
         "Describe a search index, and the progress of its backfill.",
         arguments: &[INDEX],
         categories: CATEGORY,
-        +roles: &[UsesIndexes, Searches];
+        roles: &[UsesIndexes, Searches];
     "ft._list", 1, session!(list), [NoScript], "8.0.0", "O(N) for N indexes",
         "List the search indexes that the user may read.",
         categories: &["@admin", "@search"],
-        +roles: &[UsesIndexes];
+        roles: &[UsesIndexes];
     "ft.cursor", -2, Container, [], "8.0.0", "Depends on which subcommand is run",
         "Read the rest of an aggregation.",
-        subcommands: specs! { Generic, level: SEARCH;
+        subcommands: commands! { Generic, level: SEARCH;
             "ft.cursor|del", 4, session!(close_cursor), [ReadOnly NoScript], "8.0.0",
                 "O(1)",
                 "Discard the rest of an aggregation.",
                 arguments: &[INDEX, integer("cursor")],
                 categories: CATEGORY,
                 help: &["DEL <index> <cursor>", "    Discards the rest of an aggregation."],
-                +roles: &[UsesIndexes];
+                roles: &[UsesIndexes];
             "ft.cursor|help", 2, session!(subcommand_help), [Loading Stale], "8.0.0", "O(1)",
                 "List the FT.CURSOR subcommands.",
                 categories: CATEGORY;
@@ -131,7 +131,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: SEARCH;
                 arguments: &[INDEX, integer("cursor"), integer("count").after("COUNT").optional()],
                 categories: CATEGORY,
                 help: &["READ <index> <cursor> [COUNT <count>]", "    Returns the next rows."],
-                +roles: &[UsesIndexes];
+                roles: &[UsesIndexes];
         };
 };
 
@@ -278,7 +278,7 @@ fn parse(
         Some(parsed) => parsed,
         None => (Arc::clone(&current), parser(&current.definition, words).map_err(refusal)?),
     };
-    cx.host.services().state().indexes.uses.add(cx.session.namespace(), &index, &search);
+    cx.host.services().indexes.uses.add(cx.session.namespace(), &index, &search);
     Ok((index, search))
 }
 
@@ -305,12 +305,12 @@ fn read_cursor(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         [word, count] if args::is(word, "COUNT") => usize::try_from(number::integer(count)?).ok(),
         _ => return Err(CommandError::Syntax),
     };
-    let (indexes, count) = (&cx.host.services().state().indexes, count.filter(|count| *count > 0));
+    let (indexes, count) = (&cx.host.services().indexes, count.filter(|count| *count > 0));
     indexes.cursors.read(cursor(cx, args)?, count, cx.session.protocol).ok_or_else(no_cursor)
 }
 
 fn close_cursor(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
-    let was_open = cx.host.services().state().indexes.cursors.close(cursor(cx, args)?);
+    let was_open = cx.host.services().indexes.cursors.close(cursor(cx, args)?);
     was_open.then_some(Reply::Ok).ok_or_else(no_cursor)
 }
 
@@ -333,7 +333,7 @@ fn leave(cx: &mut SessionCx<'_>, index: Arc<Listed>, task: Task) -> CommandResul
 fn find(cx: &SessionCx<'_>, args: &Args, at: usize) -> Result<Arc<Listed>, CommandError> {
     check_database(cx)?;
     let catalog = cx.host.schema().catalog().current();
-    let recent = &cx.host.services().state().indexes.recent;
+    let recent = &cx.host.services().indexes.recent;
     let index = recent.find(&catalog, cx.session.namespace(), args::get(args, at)?)?;
     authorize(cx, args, &index.definition, false).map(|()| index)
 }
@@ -341,7 +341,7 @@ fn find(cx: &SessionCx<'_>, args: &Args, at: usize) -> Result<Arc<Listed>, Comma
 /// What an index was before FT.ALTER, while that still serves searches.
 fn former(cx: &SessionCx<'_>, index: &Listed) -> Result<Option<Arc<Listed>>, CommandError> {
     let catalog = cx.host.schema().catalog().current();
-    let recent = &cx.host.services().state().indexes.recent;
+    let recent = &cx.host.services().indexes.recent;
     let former = recent.former(&catalog, cx.session.namespace(), &index.name)?;
     // The catalog may have changed since the user was checked against the index.
     Ok(former.filter(|it| it.lineage == index.lineage))

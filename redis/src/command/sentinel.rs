@@ -9,50 +9,50 @@ pub(crate) mod port;
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args};
 use crate::error::{CommandError, shown};
 use crate::peers::topology::{NodeInfo, Topology, replicated_by, split_address};
 use crate::state::host::Host;
 
 /// The commands of this file.
-pub(super) const SPECS: &[CommandSpec] = specs! { Server;
+pub(super) const COMMANDS: &[Command] = commands! { Server;
     "sentinel", -2, Container, [], "2.8.4", "Depends on which subcommand is run",
         "Find the leader as a client of Redis Sentinel does.",
-        subcommands: specs! { Server;
+        subcommands: commands! { Server;
             "sentinel|get-master-addr-by-name", 3, session!(address), [NoScript Loading Stale],
                 "2.8.4", "O(N) for N stores",
                 "Return the leader's host and port, or nil while none is known.",
                 arguments: &[string("name")],
                 help: &["GET-MASTER-ADDR-BY-NAME <name>", "    The leader's host and port."],
-                +roles: &[Essential];
+                roles: &[Essential];
             "sentinel|help", 2, session!(subcommand_help), [Loading Stale], "6.2.0", "O(1)",
                 "List the SENTINEL subcommands.";
             "sentinel|master", 3, session!(master), [NoScript Loading Stale], "2.8.4",
                 "O(N) for N stores", "Describe the leader.",
                 arguments: &[string("name")],
                 help: &["MASTER <name>", "    Describes the leader."],
-                +roles: &[Essential];
+                roles: &[Essential];
             "sentinel|masters", 2, session!(masters), [NoScript Loading Stale], "2.8.4",
                 "O(N) for N stores", "Describe the leader, in a list of one.",
                 help: &["MASTERS", "    Describes the leader, in a list of one."],
-                +roles: &[Essential];
+                roles: &[Essential];
             "sentinel|replicas", 3, session!(replicas), [NoScript Loading Stale], "5.0.0",
                 "O(N) for N stores", "Describe the stores that do not lead.",
                 arguments: &[string("name")],
                 help: &["REPLICAS <name>", "    Describes the stores that do not lead."],
-                +roles: &[Essential];
+                roles: &[Essential];
             "sentinel|sentinels", 3, session!(sentinels), [NoScript Loading Stale], "2.8.4",
                 "O(N) for N stores", "Describe the other stores, which answer SENTINEL too.",
                 arguments: &[string("name")],
                 help: &["SENTINELS <name>", "    Describes the other stores."],
-                +roles: &[Essential];
+                roles: &[Essential];
             "sentinel|slaves", 3, session!(replicas), [NoScript Loading Stale], "2.8.0",
                 "O(N) for N stores", "Do what SENTINEL REPLICAS does, for older clients.",
                 arguments: &[string("name")],
-                +roles: &[Essential];
+                roles: &[Essential];
         },
-        +roles: &[ForSentinels];
+        roles: &[ForSentinels];
 };
 
 const NEEDS_PROXY: &str = "ERR SENTINEL needs stores that are started with --proxy";
@@ -161,7 +161,7 @@ fn describe_master(cx: &SessionCx<'_>) -> CommandResult {
         None => (stores.into_iter().find(|it| is_here(cx, it)), "master,s_down,o_down"),
     };
     let node = node.ok_or_else(|| CommandError::custom("TRYAGAIN no store is known yet"))?;
-    let name = cx.host.settings().options().sentinel_name;
+    let name = cx.host.settings().config.sentinel_name.clone();
     let counts = [("num-slaves", others.clone()), ("num-other-sentinels", others)];
     Ok(describe(cx, &node, (name, flags.into()), counts))
 }
@@ -215,7 +215,7 @@ fn stores(cx: &SessionCx<'_>) -> Result<Vec<NodeInfo>, CommandError> {
 }
 
 fn check_name(cx: &SessionCx<'_>, args: &Args) -> Result<(), CommandError> {
-    let (asked, name) = (args::get(args, 2)?, cx.host.settings().options().sentinel_name);
+    let (asked, name) = (args::get(args, 2)?, cx.host.settings().config.sentinel_name.clone());
     if asked == name.as_bytes() {
         return Ok(());
     }

@@ -17,7 +17,7 @@ const LINE_BYTES: usize = 1 << 20;
 
 /// The words, with those replaced that may be a password or a token.
 pub(crate) fn redacted(args: &[Bytes]) -> impl ExactSizeIterator<Item = Bytes> {
-    let declared = table::spec_of_call(args).is_secret;
+    let declared = table::find_logged(args).and_then(|command| command.is_secret);
     let is_secret = move |at: usize| declared.is_some_and(|is_secret| is_secret(args, at));
     args.iter()
         .enumerate()

@@ -4,84 +4,37 @@
 
 use std::sync::LazyLock;
 
-use neokv_commands::command::table::{self as data, Index, Rows};
-use neokv_engine::reserve::Shortage;
+use neokv_commands::command::table::{self as data, Index};
 
-use super::declare::{CommandTable, Flag, NotFound, Role};
-use super::{Args, Command, CommandSpec};
+use super::declare::{CommandTable, NotFound};
+use super::{Args, Command};
 
 /// The tables of the commands that apply never runs.
-const TABLES: &[&[CommandSpec]] = &[
-    super::connection::SPECS,
-    super::connection::client::SPECS,
-    super::cluster::SPECS,
-    super::info::SPECS,
-    super::info::config::SPECS,
-    super::introspection::SPECS,
-    super::replication::SPECS,
-    super::transaction::SPECS,
-    super::script::SPECS,
-    super::function::SPECS,
-    super::pubsub::SPECS,
-    super::admin::SPECS,
-    super::acl::SPECS,
-    super::sentinel::SPECS,
-    super::latency::SPECS,
-    super::module::SPECS,
-    super::timestamp::SPECS,
-    super::import::SPECS,
-    super::save::SPECS,
-    super::search::SPECS,
+const TABLES: &[&[Command]] = &[
+    super::connection::COMMANDS,
+    super::connection::client::COMMANDS,
+    super::cluster::COMMANDS,
+    super::info::COMMANDS,
+    super::info::config::COMMANDS,
+    super::introspection::COMMANDS,
+    super::replication::COMMANDS,
+    super::transaction::COMMANDS,
+    super::script::COMMANDS,
+    super::function::COMMANDS,
+    super::pubsub::COMMANDS,
+    super::admin::COMMANDS,
+    super::acl::COMMANDS,
+    super::sentinel::COMMANDS,
+    super::latency::COMMANDS,
+    super::module::COMMANDS,
+    super::timestamp::COMMANDS,
+    super::import::COMMANDS,
+    super::save::COMMANDS,
+    super::search::COMMANDS,
 ];
 
-static ROWS: LazyLock<Rows> = LazyLock::new(|| Rows::new(TABLES));
-
 static INDEX: LazyLock<Index> =
-    LazyLock::new(|| Index::of_rows(ROWS.all().iter().chain(data::for_clients())));
-
-/// The way from a command that this module has returned to the rest of its row.
-#[doc(hidden)]
-pub trait Declared {
-    /// The whole row.
-    fn spec(&self) -> &'static CommandSpec;
-
-    /// Whether the command has this role.
-    #[inline]
-    fn is(&self, role: Role) -> bool {
-        self.spec().is(role)
-    }
-
-    /// The least shortage of disk space that refuses the command, if any does.
-    fn refused_from(&self) -> Option<Shortage> {
-        if self.spec().has(Flag::DenyOom) {
-            return Some(Shortage::Low);
-        }
-        self.is(Role::MayGrow).then_some(Shortage::Critical)
-    }
-}
-
-impl Declared for Command {
-    #[inline]
-    fn spec(&self) -> &'static CommandSpec {
-        match ROWS.holding(self).unwrap_or_else(|| data::spec(self)) {
-            // A program may take its commands from the released tables.
-            row if row.name.is_empty() => spec_named(self.name.as_bytes()),
-            row => row,
-        }
-    }
-}
-
-/// The row of the command of this name; an empty one if there is none.
-pub(crate) fn spec_named(name: &[u8]) -> &'static CommandSpec {
-    let row = |command| ROWS.holding(command).unwrap_or_else(|| data::spec(command));
-    lookup(name).map_or(&CommandSpec::EMPTY, row)
-}
-
-/// The row of the command that these words call; an empty one if there is none.
-#[doc(hidden)]
-pub fn spec_of_call(args: &Args) -> &'static CommandSpec {
-    find_logged(args).map_or(&CommandSpec::EMPTY, Command::spec)
-}
+    LazyLock::new(|| Index::of(data::rows_of(TABLES).chain(data::for_clients())));
 
 /// All commands, for those that tell about commands.
 pub fn table() -> &'static dyn CommandTable {
@@ -100,7 +53,6 @@ pub fn find(args: &Args) -> Result<(usize, &'static Command), NotFound> {
 
 /// The command that these words of a log entry or a forwarded write call. Unlike [`find`], it also
 /// knows those that only the server proposes.
-#[doc(hidden)]
 pub fn find_logged(args: &Args) -> Option<&'static Command> {
     find(args).or_else(|_| data::find(args)).ok().map(|(_, command)| command)
 }
@@ -116,7 +68,8 @@ mod tests {
 
     use super::*;
     use crate::command::Handler;
-    use crate::command::declare::{Answers, Flag, KeyFlag, ReadMode, Scope};
+    use crate::command::declare::{Answers, KeyFlag, ReadMode, Scope};
+    use crate::command::declare::{Flag, Role};
     use crate::machine::LogCommand;
     use crate::testing::words;
 
@@ -165,14 +118,12 @@ mod tests {
         for command in all() {
             let name = command.name;
             assert_ne!(command.arity, 0, "{name}");
-            assert!(std::ptr::eq(&command.spec().command, command), "{name}");
-            assert_eq!(Command { ..*command }.spec().name, name);
             let args = words(&format!("name {}", "x".repeat(1000)));
             let is_weighed = LogCommand::Client { namespace: 0, command, args }.weight() > 1000;
-            assert_eq!(is_weighed, command.spec().with_source.is_none(), "{name}");
-            // One that sends none says `+events: |_| ()`. A flush is never evaluated.
+            assert_eq!(is_weighed, command.with_source.is_none(), "{name}");
+            // One that sends none says `events: Some(|_| ())`. A flush is never evaluated.
             let is_evaluated = matches!(command.handler, Handler::Write(_));
-            assert_eq!(command.spec().events.is_some(), is_evaluated, "the events of {name}");
+            assert_eq!(command.events.is_some(), is_evaluated, "the events of {name}");
             assert!(!(command.has(Flag::Write) && command.has(Flag::ReadOnly)), "{name}");
             // These change what clients see without going through the log.
             let changes_catalog = name == "swapdb"

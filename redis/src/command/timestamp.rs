@@ -3,18 +3,16 @@
 use neokv_encoding::catalog::LEVEL;
 use neokv_resp::Reply;
 
-use super::declare::{SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{SessionCx, commands, session};
+use super::{Args, Command, CommandResult, args};
 use crate::access::schema::LOADING;
 use crate::catalog::ChangeError;
 use crate::catalog::timestamps::MAX_COUNT;
 use crate::error::CommandError;
 use crate::number;
 
-neokv_commands::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
+pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "timestamp", -1, session!(timestamp), [NoScript Stale], "7.2.0", "O(N) for N timestamps",
         "Return unique timestamps that increase across the whole cluster.",
         arguments: &[integer("count").optional()],

@@ -2,35 +2,33 @@
 
 use neokv_resp::Reply;
 
-use super::declare::{SessionCx, session, specs};
-use super::{Args, CommandResult, CommandSpec, nested};
+use super::declare::{SessionCx, commands, session};
+use super::{Args, Command, CommandResult, nested};
 use crate::error::CommandError;
 use crate::session::queue::Queue;
 
-neokv_commands::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Transactions;
+pub(crate) const COMMANDS: &[Command] = commands! { Transactions;
     "multi", 1, session!(multi), [NoScript Loading Stale Fast AllowBusy], "1.2.0", "O(1)",
         "Queue the following commands until EXEC or DISCARD.",
         level: APPLICATIONS,
-        +roles: &[BeginsTransaction];
+        roles: &[BeginsTransaction];
     "exec", 1, session!(exec), [NoScript Loading Stale SkipSlowlog], "1.2.0",
         "Depends on what was queued",
         "Run the queued commands atomically; nil if a watched key has changed.",
         level: APPLICATIONS,
-        +roles: &[RunsTransaction];
+        roles: &[RunsTransaction];
     "discard", 1, session!(discard), [NoScript Loading Stale Fast AllowBusy], "2.0.0",
         "O(N) for N queued commands",
         "Drop the queued commands and all watches.",
         level: APPLICATIONS,
-        +roles: &[DiscardsTransaction];
+        roles: &[DiscardsTransaction];
     "watch", -2, Evaluated, [NoScript Loading Stale Fast AllowBusy], "2.2.0", "O(1) per key",
         "Make the next EXEC fail if one of these keys changes before it.",
         keys: &[all(&[Ro])],
         arguments: &[KEYS],
         level: APPLICATIONS,
-        +roles: &[Watches];
+        roles: &[Watches];
     "unwatch", 1, session!(unwatch), [NoScript Loading Stale Fast AllowBusy], "2.2.0", "O(1)",
         "Drop all watches of this connection.";
 };

@@ -3,11 +3,10 @@
 //! [`neokv_options::loader`] finds the text of each option. This module parses it, or the default,
 //! by the table. Each value remembers its [`Source`], for errors and for `--print-config`.
 
-use super::Config;
 use super::command_line;
 use super::error::ConfigError;
 use super::event_classes::EventClasses;
-use super::options::{ConfigOption, OPTIONS, Options};
+use super::options::{Config, ConfigOption, OPTIONS};
 use super::program::Program;
 use super::redis_names;
 use super::source::Source;
@@ -44,26 +43,10 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Every option, with any changes that were made to `config` after loading.
-    ///
-    /// This released struct cannot hold the result, so each call builds it: keep it off the path
-    /// of data commands.
-    pub(crate) fn options(&self) -> Options {
-        let Some(mut options) = read(&self.list) else {
-            unreachable!("every default in the table of options has the type of its field");
-        };
-        self.config.copy_to(&mut options);
-        options
-    }
-
     /// How large this store's entries let a packed collection grow.
     pub(crate) fn pack_limit(&self) -> PackLimit {
-        PackLimit::new(self.options().packed_bytes)
+        PackLimit::new(self.config.packed_bytes)
     }
-}
-
-fn read(list: &[Setting]) -> Option<Options> {
-    Options::read(|name| list.iter().find(|it| it.option.name == name).map(|it| &it.value))
 }
 
 /// What the command line asks for.
@@ -105,9 +88,8 @@ pub fn load_for(
     loaded.resolve_secrets(&table).map_err(ConfigError::of)?;
     let list = OPTIONS.iter().map(|option| setting(program, option, &loaded));
     let mut list = list.collect::<Result<Vec<_>, _>>()?;
-    let options = read(&list).ok_or(ConfigError::Table)?;
-    let is_protected_mode = options.protected_mode;
-    let config = Config::of(options);
+    let value_of = |name: &str| list.iter().find(|it| it.option.name == name).map(|it| &it.value);
+    let config = Config::read(value_of).ok_or(ConfigError::Table)?;
     let port = list.iter().find(|setting| setting.option.name == "port");
     if config.port.or(config.redis_tls_port).is_none()
         && let Some(port) = port
@@ -119,7 +101,7 @@ pub fn load_for(
             allowed: "a port number, or off if --redis-tls-port is set".to_owned(),
         });
     }
-    let notes = [loaded.warnings, warnings(&config, is_protected_mode)].concat();
+    let notes = [loaded.warnings, warnings(&config)].concat();
     list.retain(|setting| program.has(setting.option));
     let settings = Settings { program, config, list, notes };
     Ok(if matches.get_flag(command_line::PRINT_CONFIG) {
@@ -190,10 +172,10 @@ fn setting(
 }
 
 /// Warnings about values that are allowed, but probably not intended.
-fn warnings(config: &Config, is_protected_mode: bool) -> Vec<String> {
+fn warnings(config: &Config) -> Vec<String> {
     let mut notes = Vec::new();
     if config.requirepass.is_empty() && config.bind.iter().any(|address| !address.is_loopback()) {
-        let consequence = match is_protected_mode {
+        let consequence = match config.protected_mode {
             true => "protected mode refuses other machines unless they log in",
             false => "anyone who can reach the port can read and write",
         };

@@ -16,8 +16,7 @@
 //!   refused with a suggestion; an unknown `NEOKV_` variable is only noted, because other programs
 //!   may own it.
 //!   The name of a Redis option is answered with its equivalent here.
-//! * `Options` has a typed field for every option. [`Config`] is derived from it, and has those
-//!   that embedders can change in [`Settings`].
+//! * [`Config`] has a typed field for every option.
 //! * [`print()`] writes the effective settings as a file that [`load`](load()) reads back.
 //!
 //! Two programs read the table, `neokv` and `neostore`; [`Program`] says what differs. The code
@@ -43,14 +42,12 @@ mod source;
 mod tests;
 mod value;
 
-pub use crate::compat::config::*;
 pub use buffer_limit::{buffer_limit_text, is_buffer_limit};
 pub use command_line::command;
 pub use error::ConfigError;
 pub use event_classes::{EventClasses, EventSetting};
 pub use load::{Request, Setting, Settings, defaults, load, load_for};
-pub use options::{ConfigOption, DamagedLog, LogFormat, OPTIONS, OptionGroup, Sync};
-pub(crate) use options::{Options, option_help};
+pub use options::{Config, ConfigOption, DamagedLog, LogFormat, OPTIONS, OptionGroup, Sync};
 pub use parameters::{PARAMETERS, Parameter, ParameterStore, ParameterValues};
 pub use print::print;
 pub use program::Program;

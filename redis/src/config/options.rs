@@ -1,13 +1,13 @@
 //! The one table of options.
 //!
-//! A row gives an option everything: its typed field of [`Options`], the flag, and
+//! A row gives an option everything: its typed field of [`Config`], the flag, and
 //! by rule the environment variable (`NEOKV_` and the flag's name) and the place in the TOML file
 //! (the group's section and the flag's name). The reader, `--help`, `--print-config`,
 //! `conf/neokv.toml` and CONFIG GET all walk this table, so an option cannot exist in one of them
 //! and be missing from another.
 //!
-//! A new option is a new row, read from [`Settings::options`](super::Settings::options). Tests
-//! check that defaults are within range, names are unique, and the shipped file is current.
+//! A new option is a new row. Tests check that defaults are within range, names are unique, and the
+//! shipped file is current.
 
 pub use super::group::OptionGroup;
 use super::value::OptionKind::{
@@ -83,7 +83,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// Turns a read [`OptionValue`] into the type of an [`Options`] field; `None` if the table pairs a
+/// Turns a read [`OptionValue`] into the type of a [`Config`] field; `None` if the table pairs a
 /// kind with a wrong type.
 trait FromValue: Sized {
     fn from_value(value: &OptionValue) -> Option<Self>;
@@ -186,23 +186,19 @@ macro_rules! options {
         },)*];
 
         /// The effective value of every option, typed.
-        pub(crate) struct Options {
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub struct Config {
             $(#[doc = $help] pub $field: $ty,)*
         }
 
-        impl Options {
+        impl Config {
             /// Takes each value from `find`, or else the default. `None` if the table pairs a kind
             /// with a wrong type or default.
             pub(super) fn read<'a>(find: impl Fn(&str) -> Option<&'a OptionValue>) -> Option<Self> {
-                Some(Options { $($field: typed(find($name), $kind, $default)?,)* })
+                Some(Config { $($field: typed(find($name), $kind, $default)?,)* })
             }
         }
-
-        /// The help of the option with this field name, as a literal for documentation.
-        macro_rules! option_help {
-            $(($field) => { $help };)*
-        }
-        pub(crate) use option_help;
     };
 }
 

@@ -31,16 +31,6 @@ fn file(text: &str) -> (tempfile::TempDir, String) {
 }
 
 #[test]
-fn options_follow_a_changed_config_and_need_no_list() {
-    let mut settings = defaults().expect("the table is consistent");
-    settings.config.maxclients = 7;
-    assert_eq!(settings.options().maxclients, 7);
-    settings.list.clear();
-    assert_eq!(settings.options().sentinel_name, "mymaster");
-    assert_eq!(super::Config::of(settings.options()), settings.config);
-}
-
-#[test]
 fn every_default_is_allowed_and_typed() {
     let settings = defaults().expect("the table is consistent");
     assert_eq!(settings.list.len(), Program::Neokv.options().count());

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use crate::access::databases::Databases;
 use crate::command::declare::Role;
-use crate::command::table::Declared;
 use crate::machine::{LogCommand, Statement};
 use crate::state::services::Services;
 
@@ -17,7 +16,7 @@ pub(super) struct Fenced<'s> {
 
 impl Fenced<'_> {
     pub(super) fn now(services: &Services) -> Fenced<'_> {
-        Fenced { namespaces: services.state().fenced.load(), databases: &services.databases }
+        Fenced { namespaces: services.fenced.load(), databases: &services.databases }
     }
 
     /// Whether any of these requests is of a fenced namespace, so that they must be evaluated.

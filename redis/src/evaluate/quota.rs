@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use crate::access::quota::Meter;
 use crate::access::tenants::Tenants;
 use crate::command::declare::{CommandGroup, Flag, Role};
-use crate::command::table::Declared;
 use crate::command::{Args, Command};
 use crate::error::CommandError;
 use crate::machine::LogCommand;

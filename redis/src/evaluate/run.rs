@@ -26,7 +26,6 @@ use crate::catalog::fence::REFUSAL;
 use crate::clients::pubsub::Message;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Role, Scope};
-use crate::command::table::Declared;
 use crate::command::{CommandResult, Handler, args, pubsub};
 use crate::error::CommandError;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};

@@ -20,7 +20,6 @@ use crate::command::declare::keys::keys;
 use crate::command::declare::{Flag, Role};
 use crate::command::nested::{self, NOT_IN_SCRIPT};
 use crate::command::script::keys_and_args;
-use crate::command::table::Declared;
 use crate::command::{Args, Command, CommandResult, Handler, args, pubsub, table};
 use crate::error::{CommandError, shown};
 use crate::machine::{Mark, Statement};
@@ -314,24 +313,23 @@ impl Calls<'_, '_> {
     /// The few commands about the connection or the server that make sense on the leader.
     fn session_command(&mut self, command: &Command, args: &Args) -> CommandResult {
         let services = &*self.run.evaluator.services;
-        let spec = command.spec();
-        match spec.in_script {
+        match command.in_script {
             Some(handler) => handler(self.run.draft.view(self.namespace).now_ms(), args),
-            None if spec.is(Role::DescribesNode) => {
+            None if command.is(Role::DescribesNode) => {
                 let host = self.run.evaluator.host.get().and_then(|host| host.upgrade());
                 let host =
                     host.ok_or_else(|| CommandError::unsupported("LOADING the node is starting"))?;
                 Ok(crate::command::info::of_namespace(&*host, self.owner, args))
             }
-            None if spec.is(Role::Selects) => {
+            None if command.is(Role::Selects) => {
                 let index = services.select(self.owner, args::get(args, 1)?)?;
                 self.namespace = services.databases.stored(self.owner, index);
                 Ok(Reply::Ok)
             }
-            None if spec.is(Role::Publishes) && self.run.draft.left() == 0 => {
+            None if command.is(Role::Publishes) && self.run.draft.left() == 0 => {
                 Err(CommandError::LimitExceeded)
             }
-            None if spec.is(Role::Publishes) => {
+            None if command.is(Role::Publishes) => {
                 let message = pubsub::message(self.owner, args)?;
                 let reached = services.pubsub.reach(&message);
                 self.run.publish(message);

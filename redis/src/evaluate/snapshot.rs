@@ -13,7 +13,6 @@ use super::RedisEvaluator;
 use super::run::Run;
 use crate::catalog::functions::BoundCall;
 use crate::command::declare::{CommandGroup, Flag, Role};
-use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler};
 use crate::machine::{LogCommand, RedisMachine};
 use crate::process::identity;

@@ -22,7 +22,6 @@ use super::run::{Checkpoint, Deferral, Run};
 use crate::catalog::fence::REFUSAL;
 use crate::clients::pubsub::Message;
 use crate::command::declare::{Role, Scope};
-use crate::command::table::Declared;
 use crate::command::{CommandResult, scan};
 use crate::error::CommandError;
 use crate::machine::{LogCommand, Statement};

@@ -9,8 +9,7 @@
 //! events of the Raft store ──► metrics recorder ─┘
 //! ```
 //!
-//! Names follow Prometheus' habits: `neokv_` first, the unit last, counters end in `_total`. A
-//! program with its own recorder can [`publish`] the sampled rows to it.
+//! Names follow Prometheus' habits: `neokv_` first, the unit last, counters end in `_total`.
 
 pub(crate) mod sampled;
 pub mod scrape;
@@ -18,9 +17,9 @@ pub mod scrape;
 use std::net::SocketAddr;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
+use neokv_meta::measure::table::{Description, Metric};
 use neokv_meta::observe;
-
-pub use crate::compat::metrics::*;
+use neokv_raftstore::metrics::{self as raft, MetricKind};
 
 /// The endpoint could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -40,12 +39,25 @@ pub(crate) fn open(address: SocketAddr) -> Result<(), MetricsError> {
     Ok(())
 }
 
+/// The metrics that every server has from its start, with a title for each table.
+pub fn tables() -> [(&'static str, Vec<Description>); 2] {
+    let of_raft = raft::METRICS.iter().map(|metric| {
+        let kind = match metric.kind {
+            MetricKind::Counter => "counter",
+            MetricKind::Gauge => "gauge",
+            MetricKind::Distribution => "distribution",
+        };
+        Description { name: metric.name, kind, label: None, help: metric.help }
+    });
+    [
+        ("Standalone servers and stores", sampled::METRICS.iter().map(Metric::describe).collect()),
+        ("Raft on every server", of_raft.collect()),
+    ]
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-
-    use neokv_meta::measure::table::Description;
-    use neokv_raftstore::metrics::{self as raft, MetricKind};
 
     use super::*;
 
@@ -65,15 +77,12 @@ dashboard.
     #[test]
     fn names_follow_the_rules_and_are_unique() {
         let mut seen = BTreeSet::new();
-        let sampled = declared().into_iter();
-        let sampled = sampled.map(|it| (it.name, it.kind == MetricKind::Counter, it.help));
-        let scraped = scrape::tables().into_iter().flat_map(|(_, table)| table);
-        let scraped = scraped.map(|it| (it.name, it.kind == "counter", it.help));
-        for (name, is_counter, help) in sampled.chain(scraped) {
+        let all = scrape::tables().into_iter().chain(tables()).flat_map(|(_, table)| table);
+        for Description { name, kind, help, .. } in all {
             assert!(seen.insert(name), "{name} is declared twice");
             assert!(name.starts_with("neokv_"), "{name}");
             assert!(name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_'), "{name}");
-            assert_eq!(name.ends_with("_total"), is_counter, "{name}");
+            assert_eq!(name.ends_with("_total"), kind == "counter", "{name}");
             assert!(help.ends_with('.'), "{name}: {help}");
         }
     }
@@ -84,22 +93,11 @@ dashboard.
         let mut page = String::from(INTRODUCTION);
         let heading =
             |title| format!("\n## {title}\n\n| name | kind | meaning |\n| --- | --- | --- |\n");
-        for (title, table) in scrape::tables() {
+        for (title, table) in scrape::tables().into_iter().chain(tables()) {
             page.push_str(&heading(title));
             for Description { name, kind, label, help } in table {
                 let label = label.map(|label| format!("{{{label}}}")).unwrap_or_default();
                 page.push_str(&format!("| `{name}{label}` | {kind} | {help} |\n"));
-            }
-        }
-        let is_raft = |metric: &Declared| raft::METRICS.iter().any(|it| it.name == metric.name);
-        let (raft, own): (Vec<_>, Vec<_>) = declared().into_iter().partition(is_raft);
-        for (title, table) in
-            [("Standalone servers and stores", own), ("Raft on every server", raft)]
-        {
-            page.push_str(&heading(title));
-            for Declared { name, kind, help } in table {
-                let kind = format!("{kind:?}").to_lowercase();
-                page.push_str(&format!("| `{name}` | {kind} | {help} |\n"));
             }
         }
         let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/metrics.md");

@@ -21,7 +21,7 @@ pub(super) fn listen(
     context: &Context,
     tls: Option<TlsAcceptor>,
 ) -> Result<(), ListenError> {
-    let Some(port) = context.settings.options().sentinel_port else { return Ok(()) };
+    let Some(port) = context.settings.config.sentinel_port else { return Ok(()) };
     let (config, ports) = (&context.settings.config, server.ports());
     let advertised = config.advertise.as_ref().and_then(|address| address.rsplit_once(':'));
     // Several clients have one TLS setting for the sentinels and for the master that they name.
@@ -40,7 +40,7 @@ pub(super) fn listen(
 
 /// Announces each change of the leader or of a store, until `stop` changes or its sender is gone.
 pub(super) async fn announce(context: Arc<Context>, mut stop: watch::Receiver<bool>) {
-    let name = context.settings.options().sentinel_name;
+    let name = context.settings.config.sentinel_name.clone();
     let mut known = View::of(&context, None);
     while tokio::time::timeout(INTERVAL, stop.changed()).await.is_err() {
         let Some(new) = View::of(&context, known.as_ref()) else { continue };

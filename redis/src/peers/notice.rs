@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use crate::clients::pubsub::Message;
-pub use crate::compat::notice::{Batch, MalformedNotice};
 use crate::config::EventClasses;
 
 /// One thing that another store is asked to do.

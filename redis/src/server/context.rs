@@ -39,7 +39,6 @@ use crate::state::feed::Feed;
 use crate::state::scripts::Scripts;
 use crate::state::search::{self, Indexes};
 use crate::state::services::Services;
-use crate::state::shared::State;
 use crate::state::stats::ServerStats;
 
 /// What all connections share.
@@ -183,7 +182,7 @@ impl Context {
 
     /// How the search indexes stood after the last pass.
     pub(crate) fn index_status(&self) -> search::Status {
-        *self.services.state().indexes.status.lock()
+        *self.services.indexes.status.lock()
     }
 
     /// At most how long a queued key has waited for the indexer.
@@ -214,14 +213,10 @@ impl Context {
             let Some(context) = context.upgrade() else { return };
             apply_settings(&*context, catalog);
             apply_users(&*context, catalog);
-            context
-                .services
-                .state()
-                .fenced
-                .store(crate::catalog::fence::namespaces(catalog).into());
+            context.services.fenced.store(crate::catalog::fence::namespaces(catalog).into());
             context.services.scripts.learn_libraries(catalog);
-            context.services.state().indexes.uses.follow(catalog);
-            context.services.state().indexes.wake.notify_one();
+            context.services.indexes.uses.follow(catalog);
+            context.services.indexes.wake.notify_one();
         });
     }
 
@@ -241,27 +236,24 @@ impl Context {
 /// What the connections share with the evaluator.
 fn services(source: &ContextSource, schema: &Schema, shares: &Shares) -> Services {
     let ContextSource { store, topology, transport, proxy, settings, .. } = source;
-    let state = State {
-        serves_all: *proxy || store.config().stands_alone,
-        tenants: Arc::new(Tenants::new(Arc::clone(&schema.quotas), schema.databases(), shares)),
-        tracking: Tracking::new(store.changes(), schema.databases(), shares.tracking),
-        feed: Arc::new(Feed::new(shares.feed)),
-        indexes: Indexes::new(shares),
-        search_pins: Default::default(),
-        ..State::default()
-    };
-    state.feed.configure_from(&settings.options());
+    let tenants = Arc::new(Tenants::new(Arc::clone(&schema.quotas), schema.databases(), shares));
     let (known, ways) = (Arc::downgrade(topology), Arc::clone(transport));
     let services = Services {
         databases: schema.databases(),
         level: store.config().level.clone(),
         cluster_mode: settings.config.cluster_mode,
         peers: Peers::with_shares(store.config(), known, ways, shares),
-        scripts: Scripts::of_tenants(shares, Arc::clone(&state.tenants)),
+        scripts: Scripts::of_tenants(shares, Arc::clone(&tenants)),
         pubsub: Arc::new(PubSub::new(shares)),
-        admin: Admin::new(shares, state, settings.options().protected_mode),
+        admin: Admin::new(shares, settings.config.protected_mode),
+        serves_all: *proxy || store.config().stands_alone,
+        tenants,
+        tracking: Tracking::new(store.changes(), schema.databases(), shares.tracking),
+        feed: Arc::new(Feed::new(shares.feed)),
+        indexes: Indexes::new(shares),
         ..Services::default()
     };
+    services.feed.configure_from(&settings.config);
     // Loading the options has checked the letters.
     let events = EventClasses::parse(&settings.config.notify_keyspace_events);
     services.events.set(events.unwrap_or_default());
@@ -337,7 +329,3 @@ impl From<&Config> for ServerLimits {
         }
     }
 }
-
-/// Former name of `neokv_redis::server::ServerLimits`.
-#[deprecated(note = "use `neokv_redis::server::ServerLimits`")]
-pub type Limits = ServerLimits;

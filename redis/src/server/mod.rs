@@ -82,15 +82,9 @@ pub(crate) mod search;
 pub(crate) mod spanning;
 #[cfg(test)]
 mod tests;
-#[doc(hidden)]
 pub mod tools;
 pub(crate) mod tracking;
 
-pub use self::admission::dispatch;
 pub use self::connection::listener::{ListenError, Ports, Server};
 pub use self::connection::threads::Threads;
-pub use self::connection::{buffers, listener, output, pressure, stream, threads, tls};
 pub use self::context::{Context, ContextSource, ServerLimits};
-pub use self::execution::{reads, writes};
-pub use self::routing::destination;
-pub use crate::compat::server::*;

@@ -9,7 +9,7 @@
 //! Writes are gathered until something that is not a write comes, the batch ends, or enough of them
 //! have come together; then they are *flushed*: proposed together, and their replies appended
 //! ([`writes`]). Everything else flushes first, so that it sees the writes before it and its reply
-//! comes after theirs. Reads are in [`reads`](super::reads); those that have to wait do so
+//! comes after theirs. Reads are in [`reads`](super::execution::reads); those that have to wait do so
 //! together ([`waiting`]).
 //!
 //! Scripts are gathered like writes. A transaction ([`transaction`]) and a blocking command
@@ -44,7 +44,6 @@ use crate::clients::Client;
 use crate::command::Handler;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Merge, ReadHandler, ReadMode, Role, Scope};
-use crate::command::table::Declared;
 use crate::session::ReplyMode;
 use crate::session::Session;
 use crate::state::stats::Use;
@@ -261,7 +260,7 @@ impl Pipeline {
             }
         }
         self.exchange.responder().note_request(command);
-        if self.exchange.session.queue.is_some() && Session::is_queueable(command.spec()) {
+        if self.exchange.session.queue.is_some() && Session::is_queueable(command) {
             // MULTI has flushed what came before.
             let Exchange { context, session, routes, args, .. } = &mut self.exchange;
             let queued = (call, mem::take(args));
@@ -291,7 +290,7 @@ impl Pipeline {
                     _ => return self.gather(call).await,
                 }
             }
-            Handler::Session(_) | Handler::Container => match command.spec() {
+            Handler::Session(_) | Handler::Container => match command {
                 it if it.is(Role::RunsTransaction) && session.queue.is_some() => Alone::Exec,
                 it if it.is(Role::SendsRdb) => Alone::Sync,
                 _ => return self.run_session(call).await,

@@ -78,7 +78,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         pause: services.admin.pause.left(),
         blocking_keys: context.evaluator.interests().awaited_keys(),
         tracking: services.tracking().counts(namespace),
-        cross_region: services.state().cross_region.seen(),
+        cross_region: services.cross_region.seen(),
         locks: context.engine.locks().len(),
         may_span: context.services.may_span(),
         read_pool: context.store.read_pool().stats(),

@@ -13,7 +13,6 @@ use super::connection::output::Output;
 use crate::access::schema::OPEN_NAMESPACE;
 use crate::command::declare::{Flag, Scope};
 use crate::command::shown::{Excerpt, monitor_line};
-use crate::command::table::Declared;
 use crate::command::{Args, Command, CommandResult, table};
 use crate::error::CommandError;
 use crate::process::{budget, clock};
@@ -91,7 +90,7 @@ impl Responder<'_> {
         }
         let reshaped = match self.session.protocol {
             Protocol::Resp2 => None,
-            protocol => call.command.spec().reshape(reply, protocol),
+            protocol => call.command.reshape(reply, protocol),
         };
         let reply = reshaped.as_ref().unwrap_or(reply);
         let before = self.link.output.len();

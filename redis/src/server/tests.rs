@@ -37,7 +37,7 @@ use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
 use super::Context;
-use super::reads::tests::{connect, run};
+use super::execution::reads::tests::{connect, run};
 use crate::access::quota::Limits;
 use crate::access::schema::Namespace;
 use crate::node::{Deployment, Node};

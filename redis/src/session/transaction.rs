@@ -26,7 +26,7 @@ use bytes::Bytes;
 use neokv_commands::command::declare::Role::{
     BeginsTransaction, DiscardsTransaction, RunsTransaction, Watches,
 };
-use neokv_commands::command::declare::{CommandSpec, Role};
+use neokv_commands::command::declare::{Command, Role};
 
 use crate::error::CommandError;
 
@@ -53,7 +53,7 @@ pub struct TransactionCommand {
 
 impl TransactionCommand {
     /// The command that a row declares, if it is one of them.
-    pub(crate) fn of_spec(command: &CommandSpec) -> Option<&'static TransactionCommand> {
+    pub(crate) fn of(command: &Command) -> Option<&'static TransactionCommand> {
         const ALL: &[TransactionCommand] = &[
             TransactionCommand { role: BeginsTransaction, name: "multi" },
             TransactionCommand { role: RunsTransaction, name: "exec" },

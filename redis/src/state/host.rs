@@ -63,13 +63,11 @@ pub trait Host: Send + Sync {
     }
 
     /// Whether the last probe of another store has failed.
-    #[doc(hidden)]
     fn is_unreachable(&self, _store: u64) -> bool {
         false
     }
 
     /// The Sentinel port of another store as `host:port`, if it has told of one.
-    #[doc(hidden)]
     fn sentinel_address(&self, _store: u64) -> Option<String> {
         None
     }

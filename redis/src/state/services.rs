@@ -1,8 +1,10 @@
 //! What connections and the evaluator share, besides the data.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use neokv_commands::command::declare::Role;
 use neokv_commands::command::import::{Inner, inner_commands};
@@ -22,13 +24,17 @@ use crate::peers::notice::Notice;
 use crate::session::tracking::Tracking;
 use crate::state::admin::Admin;
 use crate::state::feed::Feed;
+use crate::state::gate::Gate;
+use crate::state::refusals::Refusals;
+use crate::state::relays::Relays;
 use crate::state::scripts::Scripts;
-use crate::state::shared::State;
+use crate::state::search::Indexes;
+use crate::state::search_pins::Pins;
 
 /// About how long it takes to wake a subscriber's connection and write to its socket.
 const DELIVERY_TIME: Duration = Duration::from_micros(10);
 
-/// What connections and the evaluator share. It is released whole; see `state`.
+/// What connections and the evaluator share.
 #[derive(Default)]
 pub struct Services {
     /// Where each database is stored.
@@ -47,29 +53,39 @@ pub struct Services {
     pub level: ActiveLevel,
     /// Whether the keys of one request must share a slot, and there is only database 0.
     pub cluster_mode: bool,
+    /// Whether the node serves all slots: it is standalone, or a proxy.
+    pub(crate) serves_all: bool,
+    pub(crate) tenants: Arc<Tenants>,
+    pub(crate) tracking: Arc<Tracking>,
+    pub(crate) feed: Arc<Feed>,
+    pub(crate) relays: Relays,
+    pub(crate) indexes: Indexes,
+    pub(crate) search_pins: Pins,
+    /// The namespaces that have a [write fence](crate::catalog::fence).
+    pub(crate) fenced: ArcSwap<Vec<u32>>,
+    pub(crate) gate: Gate,
+    /// Held while INFO counts keys, so that a disk that hangs takes only one thread.
+    pub(crate) counting: Arc<tokio::sync::Mutex<()>>,
+    /// The requests that were refused because their keys are in several Regions.
+    pub(crate) cross_region: Refusals,
+    /// Spanning reads that were answered, and their attempts that had to be repeated.
+    pub(crate) spanning_reads: AtomicU64,
+    pub(crate) spanning_conflicts: AtomicU64,
 }
 
 impl Services {
-    /// The rest of the server's state.
-    #[inline]
-    pub(crate) fn state(&self) -> &State {
-        &self.admin.state
-    }
-
     /// Counts a request that would have run in a single Region. In cluster mode a request across
     /// slots is the client's mistake, as in Redis Cluster.
     pub(crate) fn count_cross_region(&self) {
         if !self.cluster_mode {
-            self.state().cross_region.count();
+            self.cross_region.count();
         }
     }
 
     /// Whether the keys of a request may be in several Regions. A store that redirects its clients
     /// does not follow the changes of others' keys, so it could not invalidate what they cache.
     pub(crate) fn may_span(&self) -> bool {
-        self.state().serves_all
-            && !self.cluster_mode
-            && self.level.get() >= neokv_encoding::level::SPANNING
+        self.serves_all && !self.cluster_mode && self.level.get() >= neokv_encoding::level::SPANNING
     }
 
     /// Whether such a request may also need all keys of its namespace.
@@ -80,19 +96,19 @@ impl Services {
     /// The quotas and shares of the namespaces.
     #[inline]
     pub(crate) fn tenants(&self) -> &Tenants {
-        &self.state().tenants
+        &self.tenants
     }
 
     /// The keys that clients cache.
     #[inline]
     pub(crate) fn tracking(&self) -> &Arc<Tracking> {
-        &self.state().tracking
+        &self.tracking
     }
 
     /// The change feed.
     #[inline]
     pub(crate) fn feed(&self) -> &Arc<Feed> {
-        &self.state().feed
+        &self.feed
     }
 
     /// Whether writes send keyspace notifications.
@@ -164,8 +180,7 @@ impl Services {
         let at = command.database.and_then(|find| find(args));
         let Some(word) = at.and_then(|at| args.get_mut(at)) else { return Ok(()) };
         let parsed = parse_database(word);
-        if self.cluster_mode && neokv_commands::command::table::spec(command).is(Role::NotInCluster)
-        {
+        if self.cluster_mode && command.is(Role::NotInCluster) {
             let name = command.name.to_uppercase();
             return Err(CommandError::custom(format!("ERR {name} is not allowed in cluster mode")));
         } else if self.cluster_mode && parsed.as_ref().is_ok_and(|it| *it != 0) {

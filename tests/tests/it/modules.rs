@@ -136,8 +136,6 @@ fn uses(src: &Path) -> Uses {
             continue;
         }
         let code = code(&std::fs::read_to_string(&file).unwrap());
-        // Released items keep their paths, which is no use of them.
-        let code = code.replace("pub use crate::compat::", "");
         let mut names = named(&code, "crate::");
         // In the root of a module, `super` is the crate.
         if parts.len() == 1 || parts[1..] == ["mod.rs"] {

@@ -55,11 +55,6 @@ impl Source {
         self.path.contains("tests/") || self.path.ends_with("/tests.rs")
     }
 
-    /// Whether the file keeps names of earlier releases, which may be ones that are avoided now.
-    fn is_deprecated(&self) -> bool {
-        self.path.contains("src/compat")
-    }
-
     /// What breaks the rules, one line for each.
     fn faults(&self) -> Vec<String> {
         let mut faults = self.faults_of_text();
@@ -109,7 +104,7 @@ impl Source {
             let code = code.split("//").next().unwrap_or_default();
             // That one is the name of a crate.
             let code = &code.replace("tower::", "");
-            for name in words(code).filter(|word| is_avoided(word) && !self.is_deprecated()) {
+            for name in words(code).filter(|word| is_avoided(word)) {
                 faults.push(format!("{}:{number}: {name} is no word of the field", self.path));
             }
         }
@@ -304,7 +299,6 @@ fn faults_are_found() {
     assert_eq!(faults("a.md", &format!("```\n```\n{wide}\n")), "a.md:3: 101 columns");
     let named = "// Beyond words\nlet x = \"Beyond\";\nlet landed = InFlight;\n";
     assert_eq!(faults("a.rs", named), "a.rs:3: landed is no word of the field");
-    assert_eq!(faults("src/compat.rs", named), "");
 }
 
 #[test]

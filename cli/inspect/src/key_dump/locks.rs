@@ -8,7 +8,6 @@ use crate::error::InspectError;
 
 impl RowGroup {
     /// What its row is, if it is a lock or the record of a transaction.
-    #[doc(hidden)]
     #[must_use]
     pub fn transaction_row(&self) -> Option<spanning::RowKey> {
         let row = self.rows.first().filter(|_| self.family == Family::Expire)?;

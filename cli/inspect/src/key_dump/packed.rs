@@ -8,7 +8,6 @@ use super::{KeyRow, KeyRows, Role, RowGroup, row};
 
 impl KeyRows {
     /// The collection, if its elements are stored in its metadata record.
-    #[doc(hidden)]
     #[must_use]
     pub fn packed(&self) -> Option<Packed<&[u8]>> {
         let group = self.groups.iter().find(|group| group.family == Family::Metadata)?;

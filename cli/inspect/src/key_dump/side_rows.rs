@@ -12,7 +12,6 @@ use crate::scan;
 
 impl RowGroup {
     /// Whether these are the key's live side rows, which are not elements.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_side(&self) -> bool {
         let is_side = |row: &KeyRow| {

@@ -30,14 +30,9 @@ pub use tonic::transport::ClientTlsConfig;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::error::{InspectError, ReadError};
-/// What has become of a message between replicas.
-pub use crate::proto::current::Outcome as OutcomeKind;
-/// What a message between replicas asks for.
-pub use crate::proto::current::Request as RequestKind;
 use crate::proto::inspection_client::InspectionClient;
 use crate::proto::question::Kind;
 use crate::proto::{Answer, Empty, Failure, Question, Range, ReadWal};
-#[doc(hidden)]
 pub use crate::proto::{AskProcess, DiskReads, ProcessReport, Readiness, WriteFlow};
 pub use crate::proto::{
     Bucket, Clients, Disk, Event, EventKind, Exchange, FamilyStats, Metrics, Outcome,
@@ -225,7 +220,6 @@ impl Session {
     }
 
     /// The same, with the state of the store's read pool and flow control if its release has them.
-    #[doc(hidden)]
     pub fn metrics_and_load(
         &self,
         with_usage: bool,
@@ -239,7 +233,6 @@ impl Session {
     ///
     /// # Errors
     /// There is no answer, or the server's release does not know the question.
-    #[doc(hidden)]
     pub fn process(&self, asked: AskProcess) -> Result<ProcessReport, InspectError> {
         let answer = self.ask(Kind::Process(asked)).map_err(|error| match error {
             ReadError::Server(why) => why_no_report(&why, self.status(u64::MAX).is_ok()),
@@ -255,7 +248,6 @@ impl Session {
     ///
     /// # Errors
     /// There is no answer.
-    #[doc(hidden)]
     pub fn readiness(&self) -> Result<Option<Readiness>, InspectError> {
         let answer = self.exchange(Kind::Readiness(Empty {}));
         Ok(answer.map_err(|error| error.of("the readiness", &self.place))?.readiness)
@@ -274,7 +266,6 @@ impl Session {
     ///
     /// # Errors
     /// There is no answer, the file is corrupt, or the server's release does not send it.
-    #[doc(hidden)]
     pub fn state_file(&self, name: &str) -> Result<Option<Bytes>, InspectError> {
         let answer = self.ask(Kind::StateFile(name.into()));
         let answer = answer.map_err(|error| error.of("a state file", &self.place))?;

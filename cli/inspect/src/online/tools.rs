@@ -14,7 +14,6 @@ use crate::proto::question::Kind;
 /// The outer error says that the store has not answered, and the inner one is its refusal.
 type Answered<T> = Result<Result<T, FeedError>, InspectError>;
 
-#[doc(hidden)]
 impl Session {
     /// Sends a request, and decodes the response that its schema names: `()` if it names none.
     ///

@@ -62,7 +62,6 @@ pub fn verify(source: &Source, report: Report<'_>) -> Verified {
 }
 
 /// As [`verify`], with the number of journal rows, for which [`Verified`] has no field.
-#[doc(hidden)]
 pub fn verify_and_count(source: &Source, report: Report<'_>) -> (Verified, u64) {
     let mut problems = Problems::default();
     check_records(source, &mut problems);

@@ -1,11 +1,10 @@
 //! Each question, asked of a store that is known down to the row.
-#![expect(deprecated, reason = "the released types convert, so this tests their successors too")]
 
 use bytes::Bytes;
 use neokv_encoding::chunk;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, RaftStateKind, RegionKind};
-use neokv_encoding::metadata::{Collection, DataType};
+use neokv_encoding::metadata::{Header, KeyType};
 use neokv_encoding::proto::write_command::Kind;
 use neokv_encoding::raft::{LogId, Payload};
 use neokv_encoding::region::ReplicaState;
@@ -13,9 +12,9 @@ use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Durability, Engine};
 use neokv_inspect::entry::EntryState;
 use neokv_inspect::key::Key;
-use neokv_inspect::key_dump::{self, KeyDump, KeyState, Role};
-use neokv_inspect::key_list::{self, KeyQuery, Step};
-use neokv_inspect::key_sizes::{KeySizes, measure};
+use neokv_inspect::key_dump::{self, KeyRows, KeyState, Role};
+use neokv_inspect::key_list::{self, KeySearch, Step};
+use neokv_inspect::key_sizes::{SizeReport, totals};
 use neokv_inspect::raft::{self, LogQuery};
 use neokv_inspect::{InspectError, Source, region, store};
 use tempfile::TempDir;
@@ -180,11 +179,11 @@ fn a_log_that_begins_too_late_is_a_problem() {
 }
 
 /// A store with one string in chunks of a length that its rows may contradict.
-fn with_long_string(length: u64, rows: &[(&[u8], &[u8])]) -> KeyDump {
+fn with_long_string(length: u64, rows: &[(&[u8], &[u8])]) -> KeyRows {
     let (_dir, source) = open(|dir| {
         let engine = stores::small(dir);
         let mut batch = engine.batch();
-        let long = Collection { size: length, ..Collection::new(DataType::String, 7) };
+        let long = Header::new(KeyType::String, 7).with_size(length);
         batch.put(Family::Metadata, user("long").metadata(), long.encode());
         for (subkey, value) in rows {
             batch.put(Family::Subkey, user("long").subkey(7, subkey), *value);
@@ -199,7 +198,7 @@ fn with_long_string(length: u64, rows: &[(&[u8], &[u8])]) -> KeyDump {
 fn the_chunks_of_a_string_lie_within_its_length() {
     let (first, third) = (chunk::subkey(0), chunk::subkey(2));
     let whole = with_long_string(16_385, &[(&first, b"short"), (&third, b"x")]);
-    assert_eq!((whole.kind, whole.size), (Some(DataType::String), Some(16_385)));
+    assert_eq!((whole.kind, whole.size), (Some(KeyType::String), Some(16_385)));
     assert_eq!(whole.problems, [""; 0]);
     let live = &whole.groups[1];
     assert_eq!((live.role, live.rows.len()), (Role::Live, 2));
@@ -212,11 +211,11 @@ fn the_chunks_of_a_string_lie_within_its_length() {
     assert!(damaged.problems[1].starts_with("invalid string chunk"));
 }
 
-fn dump(source: &Source, name: &str, limit: usize) -> KeyDump {
-    key_dump::dump(source, user(name), limit).unwrap()
+fn dump(source: &Source, name: &str, limit: usize) -> KeyRows {
+    key_dump::read(source, user(name), limit).unwrap()
 }
 
-fn shape(dump: &KeyDump) -> Vec<(Family, Role, usize, bool)> {
+fn shape(dump: &KeyRows) -> Vec<(Family, Role, usize, bool)> {
     let groups = dump.groups.iter();
     groups.map(|group| (group.family, group.role, group.rows.len(), group.more)).collect()
 }
@@ -225,7 +224,7 @@ fn shape(dump: &KeyDump) -> Vec<(Family, Role, usize, bool)> {
 fn a_dump_tells_live_parts_from_remains() {
     let (_dir, source) = open(stores::small);
     let hash = dump(&source, "user:{42}", 9);
-    assert_eq!((hash.kind, hash.size), (Some(DataType::Hash), Some(2)));
+    assert_eq!((hash.kind, hash.size), (Some(KeyType::Hash), Some(2)));
     assert_eq!(hash.problems, [""; 0]);
     let groups = [
         (Family::Metadata, Role::Live, 1, false),
@@ -235,7 +234,7 @@ fn a_dump_tells_live_parts_from_remains() {
         (Family::Expire, Role::Stale, 1, false),
     ];
     assert_eq!(shape(&hash), groups);
-    assert_eq!(hash.groups[1].rows[0].part_of, Some(DataType::Hash));
+    assert_eq!(hash.groups[1].rows[0].part_of, Some(KeyType::Hash));
     for (name, state) in [
         ("greeting", KeyState::Live),
         ("old", KeyState::Live),
@@ -276,9 +275,9 @@ fn parts_that_disagree_are_a_problem() {
 #[test]
 fn keys_are_listed_in_the_order_of_the_store() {
     let (_dir, source) = open(stores::small);
-    let all = KeyQuery::default();
-    let list = |query: KeyQuery| {
-        let list = key_list::list(&source, &query).unwrap();
+    let all = KeySearch::default();
+    let list = |query: KeySearch| {
+        let list = key_list::search(&source, &query).unwrap();
         assert_eq!(list.problems, [""; 0]);
         let names = list.keys.iter().map(|listed| listed.user.key.clone());
         (names.collect::<Vec<_>>(), list.next.is_some())
@@ -288,49 +287,49 @@ fn keys_are_listed_in_the_order_of_the_store() {
     sorted.sort_by_key(|name| user(std::str::from_utf8(name).unwrap()).slot);
     assert_eq!((names.len(), more), (7, false));
     assert_eq!(names, sorted);
-    assert_eq!(list(KeyQuery { limit: 2, ..all.clone() }), (names[..2].to_vec(), true));
-    assert_eq!(list(KeyQuery { limit: 7, ..all.clone() }), (names, false));
+    assert_eq!(list(KeySearch { limit: 2, ..all.clone() }), (names[..2].to_vec(), true));
+    assert_eq!(list(KeySearch { limit: 7, ..all.clone() }), (names, false));
     let one = |name: &'static str| (vec![Bytes::from_static(name.as_bytes())], false);
-    assert_eq!(list(KeyQuery { prefix: "so".into(), ..all.clone() }), one("soon"));
+    assert_eq!(list(KeySearch { prefix: "so".into(), ..all.clone() }), one("soon"));
     let slot = user("todo").slot;
     let slots = SlotRange { start: slot, end: slot + 1 };
-    assert_eq!(list(KeyQuery { slots, ..all.clone() }), one("todo"));
-    assert_eq!(list(KeyQuery { namespace: Some(1), ..all }), (vec![], false));
+    assert_eq!(list(KeySearch { slots, ..all.clone() }), one("todo"));
+    assert_eq!(list(KeySearch { namespace: Some(1), ..all }), (vec![], false));
 }
 
 #[test]
 fn a_walk_that_ends_anywhere_goes_on_without_a_gap() {
     let (_dir, source) = open(stores::small);
     let parts = [(0, 9000), (9000, 16384)].map(|(start, end)| (&source, SlotRange { start, end }));
-    let list = |query| key_list::list_of(&parts, &query, &mut |_| Step::Take).unwrap();
-    let count = |sizes: &KeySizes| sizes.types.iter().map(|it| it.keys).sum::<u64>();
-    let all = list(KeyQuery::default()).keys;
+    let list = |query| key_list::search_parts(&parts, &query, &mut |_| Step::Take).unwrap();
+    let count = |sizes: &SizeReport| sizes.types.iter().map(|it| it.keys).sum::<u64>();
+    let all = list(KeySearch::default()).keys;
     assert_eq!(all.len(), 7);
     for (limit, listed) in all.iter().enumerate() {
-        let first = list(KeyQuery { limit, ..KeyQuery::default() });
-        let rest = KeyQuery { from: first.next, ..KeyQuery::default() };
+        let first = list(KeySearch { limit, ..KeySearch::default() });
+        let rest = KeySearch { from: first.next, ..KeySearch::default() };
         assert_eq!([first.keys.clone(), list(rest.clone()).keys].concat(), all);
-        let back = list(KeyQuery { direction: key_list::Direction::Reverse, ..rest.clone() });
+        let back = list(KeySearch { direction: key_list::Direction::Reverse, ..rest.clone() });
         assert!(back.keys.iter().rev().eq(&first.keys));
 
         let mut stop = |user: &_| if *user == listed.user { Step::Stop } else { Step::Take };
-        let stopped = measure(&parts, &KeyQuery::default(), &mut stop);
+        let stopped = totals(&parts, &KeySearch::default(), &mut stop);
         assert_eq!((count(&stopped), &stopped.next), (limit as u64, &rest.from));
-        assert_eq!(count(&measure(&parts, &rest, &mut |_| Step::Take)), 7 - limit as u64);
+        assert_eq!(count(&totals(&parts, &rest, &mut |_| Step::Take)), 7 - limit as u64);
     }
 }
 
 #[test]
 fn a_listed_key_says_what_it_is() {
     let (_dir, source) = open(stores::damaged);
-    let query = KeyQuery { namespace: Some(0), ..KeyQuery::default() };
-    let list = key_list::list(&source, &query).unwrap();
+    let query = KeySearch { namespace: Some(0), ..KeySearch::default() };
+    let list = key_list::search(&source, &query).unwrap();
     let find = |name: &str| {
         let listed = list.keys.iter().find(|listed| listed.user.key == name).unwrap();
         (listed.kind, listed.state, listed.size, listed.expire_ms)
     };
-    assert_eq!(find("todo"), (Some(DataType::List), KeyState::Live, Some(3), None));
-    let over = (Some(DataType::String), KeyState::Expired, Some(1), Some(NOW_MS - 1));
+    assert_eq!(find("todo"), (Some(KeyType::List), KeyState::Live, Some(3), None));
+    let over = (Some(KeyType::String), KeyState::Expired, Some(1), Some(NOW_MS - 1));
     assert_eq!(find("over"), over);
     assert_eq!(find("greeting"), (None, KeyState::Damaged, None, None));
     assert_eq!(list.problems.len(), 1, "{:?}", list.problems);

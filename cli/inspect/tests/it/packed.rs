@@ -40,15 +40,12 @@ fn board() -> Vec<u8> {
 }
 
 #[test]
-#[expect(deprecated, reason = "the released reader must see the elements too")]
 fn a_value_is_the_same_in_both_layouts() {
     let (rows, packed) = (open(stores::small), open(stores::packed));
     for name in COLLECTIONS {
         for limit in [0, 1, 2, 3, usize::MAX] {
             let read = |source: &Source| value::read(source, user(name), limit).unwrap();
             assert_eq!(read(&packed.0), read(&rows.0), "{name}, {limit}");
-            let get = |source: &Source| value::get(source, user(name), limit).unwrap();
-            assert_eq!(get(&packed.0), get(&rows.0), "{name}, {limit}");
         }
     }
 }

@@ -23,7 +23,6 @@ use neokv_encoding::slot::{SLOTS, slot_of};
 use neokv_inspect::show;
 use neokv_redis::command::declare::Role;
 use neokv_redis::command::declare::keys::keys;
-use neokv_redis::command::table::Declared;
 use neokv_redis::command::{Command, Handler, table};
 use neokv_redis::namespace::DATABASES;
 use neokv_resp::{Parser, ParserLimits};

@@ -10,7 +10,6 @@ use neokv_inspect::show;
 use neokv_redis::command::declare::Role;
 use neokv_redis::command::declare::keys::keys;
 use neokv_redis::command::table;
-use neokv_redis::command::table::Declared;
 
 use super::target::Target;
 use crate::error::MigrateError;

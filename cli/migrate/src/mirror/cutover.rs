@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use neokv_encoding::catalog::Catalog;
 use neokv_encoding::journal::{Effect, Id};
-use neokv_redis::fence;
+use neokv_redis::catalog::fence;
 
 use super::deadline;
 use super::expiring::Expiring;

@@ -7,7 +7,7 @@ use neokv_encoding::journal::feed::FeedError;
 use neokv_encoding::journal::{Change, Effect, FLUSH, Id, Position};
 use neokv_encoding::slot::SlotRange;
 use neokv_meta::client::Backoff;
-use neokv_redis::databases::Databases;
+use neokv_redis::access::databases::Databases;
 use neokv_redis::keyspace::glob::Pattern;
 use serde::Serialize;
 

@@ -57,7 +57,6 @@ use super::slot_map::SlotMap;
 use crate::args::{Globals, Meta, NamespaceAction, RegionChange, Store};
 use crate::cluster::Cluster;
 use crate::code::Exit;
-pub use crate::compat::handlers::live::*;
 use crate::environment::Environment;
 use crate::error::{CliError, missing};
 use crate::guard::Plan;
@@ -276,12 +275,12 @@ pub(crate) fn run_namespace(
         }
         NamespaceAction::Put(put) => {
             let (cluster, known, header) = describe(args, environment)?;
-            let wanted = namespaces::wanted(&known, &put.put)?;
-            let is_reuse = reuse::was_used(&cluster, &known, put.put.id)?;
-            if is_reuse && !put.put.reuse_keys {
+            let wanted = namespaces::wanted(&known, put)?;
+            let is_reuse = reuse::was_used(&cluster, &known, put.id)?;
+            if is_reuse && !put.reuse_keys {
                 // A store that has missed the removal could add keys after the check.
                 cluster.wait_until_binding(&known)?;
-                reuse::check_no_keys(&args.target, &known, put.put.id, environment.now_ms)?;
+                reuse::check_no_keys(&args.target, &known, put.id, environment.now_ms)?;
             }
             let plan = plan::namespace(&known, put, &wanted.name);
             let Some(token) = allow(args, &plan, &header, environment)? else {
@@ -289,7 +288,7 @@ pub(crate) fn run_namespace(
             };
             let (change, changed) = namespaces::put(&known, put, wanted, environment)?;
             if is_reuse {
-                reuse::restart_feed(&args.target, &cluster, &known, put.put.id, environment)?;
+                reuse::restart_feed(&args.target, &cluster, &known, put.id, environment)?;
             }
             cluster.change(change, token)?;
             cluster.wait_until_binding(&known)?;

@@ -13,7 +13,7 @@ use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
 use super::missing;
-use crate::args::{self, PutArgs};
+use crate::args;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::input::check_variable;
@@ -124,11 +124,11 @@ pub(super) fn wanted(
 /// What to ask of the meta servers for `namespace put`, and the answer if they do it.
 pub(super) fn put(
     known: &ClusterModel,
-    asked: &PutArgs,
+    asked: &args::PutNamespace,
     mut namespace: proto::Namespace,
     environment: &mut Environment<'_>,
 ) -> Result<(Change, Changed), CliError> {
-    let id = asked.put.id;
+    let id = asked.id;
     let exists = known.namespaces.contains_key(&id);
     // Namespace 0 may get a quota, and stay open to clients without a token.
     let needs_token = asked.replaces_token() || (!exists && id != 0);
@@ -146,7 +146,10 @@ pub(super) fn put(
 }
 
 /// The token: from `--token-file`, else from the environment, else from standard input.
-fn token(asked: &PutArgs, environment: &mut Environment<'_>) -> Result<String, CliError> {
+fn token(
+    asked: &args::PutNamespace,
+    environment: &mut Environment<'_>,
+) -> Result<String, CliError> {
     let given = (environment.variable)(TOKEN).filter(|token| !token.is_empty());
     let token = match (&asked.token_file, given) {
         (Some(file), _) => file.read("--token-file")?,

@@ -3,7 +3,7 @@
 use neokv_meta::api::change_request::Change;
 use neokv_meta::api::{ChangeRegion, ChangeSettings, MergeRegions, SplitRegion};
 
-use crate::args::{OnStore, PutArgs, PutNamespace, RegionChange, Store};
+use crate::args::{OnStore, PutNamespace, RegionChange, Store};
 use crate::error::CliError;
 use crate::guard::Plan;
 use crate::model::ClusterModel;
@@ -79,8 +79,8 @@ pub(super) fn settings(asked: &ChangeSettings) -> Option<Plan> {
 }
 
 /// Of `namespace put`, which gives the namespace this name.
-pub(super) fn namespace(known: &ClusterModel, asked: &PutArgs, name: &str) -> Plan {
-    let PutNamespace { id, reuse_keys, .. } = &asked.put;
+pub(super) fn namespace(known: &ClusterModel, asked: &PutNamespace, name: &str) -> Plan {
+    let PutNamespace { id, reuse_keys, .. } = asked;
     Plan::new(match known.namespaces.contains_key(id) {
         false if *reuse_keys => {
             format!("create namespace {id} ({name:?}) with any keys that are left under its id")

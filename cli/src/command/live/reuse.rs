@@ -10,7 +10,7 @@ use neokv_encoding::slot::SlotRange;
 use neokv_encoding::{catalog, level};
 use neokv_engine::KeyRange;
 use neokv_inspect::key_list::Part;
-use neokv_redis::databases::Databases;
+use neokv_redis::access::databases::Databases;
 
 use crate::cluster::Cluster;
 use crate::environment::Environment;

@@ -12,7 +12,6 @@ use neokv_inspect::{Source, raft};
 use neokv_redis::command::declare::keys::FindKeys;
 use neokv_redis::command::server::check_flush;
 use neokv_redis::command::spanning::Step;
-use neokv_redis::command::table::Declared;
 use neokv_redis::command::{declare, table};
 use neokv_redis::namespace::{DATABASES, in_database, parse_database};
 use serde::Serialize;
@@ -140,7 +139,7 @@ fn named_keys(namespace: u32, words: &[Bytes]) -> Vec<UserKey> {
 pub(crate) fn has_unnamed_keys(command: &WriteCommand) -> bool {
     let has_any = |words: &[Bytes]| {
         table::find(words).is_ok_and(|(_, it)| {
-            it.spec().find_keys.is_none() && it.keys.iter().any(|it| it.find == FindKeys::Unknown)
+            it.find_keys.is_none() && it.keys.iter().any(|it| it.find == FindKeys::Unknown)
         })
     };
     match &command.kind {

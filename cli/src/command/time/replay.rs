@@ -27,7 +27,8 @@ use crate::error::CliError;
 
 /// Whether a command that succeeds leaves its keys the same whatever they were before.
 fn overwrites(words: &[Bytes]) -> bool {
-    table::spec_of_call(words).overwrites.is_some_and(|overwrites| overwrites(words))
+    let overwrites = table::find_logged(words).and_then(|command| command.overwrites);
+    overwrites.is_some_and(|overwrites| overwrites(words))
 }
 
 /// An empty store that gets the entries of a log, and which of its keys are what they really were.
@@ -84,8 +85,9 @@ impl Replay {
         let state = if is_refused { RegionState::Merging } else { RegionState::Normal };
         let region =
             Descriptor { id: 0, slots: step.slots, epoch: *epoch, peers: Vec::new(), state };
-        let succeeded = neokv_redis::replay::apply(&self.engine, region, &mut self.clock, command)
-            .map_err(|why| CliError::local(format!("apply entry {}", entry.index), why))?;
+        let succeeded =
+            neokv_redis::node::replay::apply(&self.engine, region, &mut self.clock, command)
+                .map_err(|why| CliError::local(format!("apply entry {}", entry.index), why))?;
         if is_refused {
             return Ok(());
         }

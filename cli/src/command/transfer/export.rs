@@ -13,7 +13,7 @@ use neokv_encoding::key::decode_slot_stats;
 use neokv_engine::KeyRange;
 use neokv_inspect::{InspectError, scan};
 use neokv_migrate::export::Job;
-use neokv_redis::databases::Databases;
+use neokv_redis::access::databases::Databases;
 use neokv_redis::namespace::in_database;
 use serde::Serialize;
 

@@ -12,7 +12,7 @@ use neokv_encoding::journal::{self, Id};
 use neokv_migrate::error::MigrateError;
 use neokv_migrate::mirror::{self, Answered, FollowOptions, Job, Origin, Quiet, Scope, Stop};
 use neokv_migrate::target::WritePermit;
-use neokv_redis::fence;
+use neokv_redis::catalog::fence;
 use serde::Serialize;
 
 use super::cutover::DifferingKey;
@@ -52,8 +52,6 @@ struct CutOver {
     position: String,
     /// Null if nothing was compared.
     keys: Option<Number>,
-    /// Always 0: no key is compared only by its length. Scripts may still read the field.
-    large_keys: Number,
     /// Keys that differed, but were being written. Only a dry run or a difference leaves any.
     undecided: Number,
     differences: Vec<DifferingKey>,
@@ -138,7 +136,6 @@ pub(super) fn run(
         is_broken: outcome.is_broken,
         position: outcome.position.to_string(),
         keys,
-        large_keys: Number(0),
         undecided: Number(compared.undecided),
         pause_ms: outcome.pause.map(|it| Number(it.as_millis().try_into().unwrap_or(u64::MAX))),
         differences: compared.differences.into_iter().map(DifferingKey::new).collect(),

@@ -90,17 +90,13 @@ fn redis_commands() -> impl Iterator<Item = String> {
 }
 
 fn metrics() -> impl Iterator<Item = String> {
-    let declared = neokv_redis::metrics::declared().into_iter();
-    let labelled = neokv_redis::metrics::LABELLED.iter();
-    let scraped = neokv_redis::metrics::scrape::tables().into_iter().flat_map(|(_, table)| table);
-    let scraped = scraped.flat_map(|it| {
+    let tables = neokv_redis::node::metrics::scrape::tables()
+        .into_iter()
+        .chain(neokv_redis::node::metrics::tables());
+    tables.flat_map(|(_, table)| table).flat_map(|it| {
         let label = it.label.map(|label| format!("metric {}{{{label}}}", it.name));
         label.into_iter().chain([format!("metric {} {}", it.name, it.kind)])
-    });
-    declared
-        .map(|metric| format!("metric {} {:?}", metric.name, metric.kind))
-        .chain(scraped)
-        .chain(labelled.map(|metric| format!("metric {}{{{}}}", metric.name, metric.label)))
+    })
 }
 
 fn protobuf() -> Vec<String> {

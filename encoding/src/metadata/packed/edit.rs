@@ -19,14 +19,12 @@ const SPARE_BYTES: usize = 192;
 
 impl Packed {
     /// The same in a buffer that can be edited.
-    #[doc(hidden)]
     #[inline]
     pub fn into_editable(self) -> Packed<Vec<u8>> {
         Packed { header: self.header, bytes: self.bytes.into() }
     }
 }
 
-#[doc(hidden)]
 impl Packed<Vec<u8>> {
     /// A collection that has no elements yet.
     #[inline]

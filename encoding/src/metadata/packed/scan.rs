@@ -18,7 +18,6 @@ struct Entry {
 }
 
 /// The rows that a packed collection would have in one family, without their prefix.
-#[doc(hidden)]
 pub struct PackedScan {
     bytes: Vec<u8>,
     entries: Vec<Entry>,
@@ -30,7 +29,6 @@ pub struct PackedScan {
     key: Vec<u8>,
 }
 
-#[doc(hidden)]
 impl<V: AsRef<[u8]>> Packed<V> {
     /// Scans what family `subkey` would have.
     pub fn scan_subkeys(&self, bounds: Bounds<'_>, is_reverse: bool) -> PackedScan {

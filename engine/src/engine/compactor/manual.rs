@@ -34,7 +34,6 @@ impl Engine {
     ///
     /// # Errors
     /// There is no room to rewrite some file, or the store has failed.
-    #[doc(hidden)]
     pub fn compact_files(&self, family: Family, range: &KeyRange) -> Result<()> {
         let _one_at_a_time = simulation::lock(&self.0.compactions.manual);
         self.resume()?;

@@ -48,7 +48,6 @@ impl Engine {
     }
 
     /// Sets what the thread calls after each write-behind. It must not block, nor hold the engine.
-    #[doc(hidden)]
     pub fn on_write_back(&self, call: impl Fn() + Send + 'static) {
         *self.0.on_write_back.lock() = Some(Box::new(call));
     }
@@ -57,7 +56,6 @@ impl Engine {
     ///
     /// # Errors
     /// The write failed, and the rows stay dirty.
-    #[doc(hidden)]
     pub fn drain_at_pace(&self) -> Result<()> {
         let write = |rows: &Behind<'_>| {
             simulation::stall(Place::WriteBehind);

@@ -76,7 +76,6 @@ pub use secret::{ClusterSecret, Credentials, warn_if_exposed};
 pub use server::{GrpcServer, HttpService};
 pub use settings::{GrpcSettings, TlsFiles};
 pub use tls::GrpcError;
-#[doc(hidden)]
 pub use tls::caller_fingerprint;
 pub use tools::{StoreTools, compare_replicas};
 

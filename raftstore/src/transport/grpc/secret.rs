@@ -56,7 +56,6 @@ impl ClusterSecret {
     /// From now on, every server and client of this process that was given this secret sends and
     /// accepts `sent` instead, and accepts `also_accepted` too. A stream that has shown neither
     /// ends at its next message.
-    #[doc(hidden)]
     pub fn rotate(&self, sent: ClusterSecret, also_accepted: Option<ClusterSecret>) {
         *ROTATION.write() = Some(Rotation {
             original: self.authorization.clone(),

@@ -94,7 +94,6 @@ impl TlsFiles {
 }
 
 /// The SHA-256 of the verified certificate with which a call was made, in hex.
-#[doc(hidden)]
 pub fn caller_fingerprint<T>(request: &tonic::Request<T>) -> Option<String> {
     let hash = Sha256::digest(request.peer_certs()?.first()?);
     Some(hash.iter().map(|byte| format!("{byte:02x}")).collect())

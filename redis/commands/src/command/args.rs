@@ -4,7 +4,6 @@
 use bytes::Bytes;
 
 use super::Args;
-pub use crate::compat::args::*;
 use crate::error::CommandError;
 use crate::number;
 

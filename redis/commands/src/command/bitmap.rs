@@ -15,9 +15,9 @@ use neokv_resp::{Reply, parse_integer};
 
 pub use self::field::only_reads;
 use super::declare::argument::words::{named_token, one_of};
-use super::declare::{Argument, specs};
+use super::declare::{Argument, commands};
 use super::string::MAX_STRING;
-use super::{Args, CommandResult, CommandSpec, args};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Blob, Tx, View};
 
@@ -26,22 +26,20 @@ const UNIT: Argument =
         .optional()
         .since("7.0.0");
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Bitmap, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Bitmap, level: APPLICATIONS;
     "setbit", 4, Write(setbit), [Write DenyOom], "2.2.0", "O(1)",
         "Write one bit of a string, growing it if necessary; returns the previous bit.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, integer("offset"), integer("value")],
-        +events: |it| it.each_changed('$', "setbit"),
-        +effects: Rule::Command,
-        +reads: |it| it.bit();
+        events: Some(|it| it.each_changed('$', "setbit")),
+        effects: Some(Rule::Command),
+        reads: Some(|it| it.bit());
     "getbit", 3, Read(getbit, Latest), [ReadOnly Fast], "2.2.0", "O(1)",
         "Read one bit of a string; 0 if it lies beyond the end.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("offset")],
-        +reads: |it| it.bit();
+        reads: Some(|it| it.bit());
     "bitcount", -2, Read(search::bitcount, Budgeted), [ReadOnly], "2.6.0",
         "O(N) for N stored bytes in the range",
         "Return how many bits are 1 in a string or in a range of it.",
@@ -53,7 +51,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Bitmap, level: APPLICATIONS;
             ("7.0.0", "The range can be given in bits."),
             ("8.0.0", "The end of the range is optional, as in Valkey."),
         ],
-        +reads: |it| it.between(2, 3).or_else(|_| it.all());
+        reads: Some(|it| it.between(2, 3).or_else(|_| it.all()));
     "bitpos", -3, Read(search::bitpos, Budgeted), [ReadOnly], "2.8.7",
         "O(N) for N stored bytes in the range",
         "Return the offset of the first 0 or 1 in a string or in a range of it.",
@@ -76,7 +74,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Bitmap, level: APPLICATIONS;
             ]),
             key("destkey", 0), key("key", 1).multiple()
         ],
-        +events: |it| it.each_stored('$', "set");
+        events: Some(|it| it.each_stored('$', "set"));
     "bitfield", -2, Write(field::bitfield), [Write DenyOom], "3.2.0", "O(1) per operation",
         "Read, write and increment integers of any width at bit offsets of a string.",
         keys: &[one(&[Rw, Access, Update, Variable]).note("Only `SET` and `INCRBY` write.")],
@@ -98,10 +96,12 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Bitmap, level: APPLICATIONS;
                 ])
             ]).optional().multiple()
         ],
-        +events: |it| it.each_changed('$', "setbit"),
-        +key_flags: |args| if only_reads(args) { &[Ro, Access] } else { &[Rw, Access, Update] },
-        +effects: Rule::Command,
-        +reads: |it| it.bit_fields();
+        events: Some(|it| it.each_changed('$', "setbit")),
+        key_flags: Some(|args| {
+            if only_reads(args) { &[Ro, Access] } else { &[Rw, Access, Update] }
+        }),
+        effects: Some(Rule::Command),
+        reads: Some(|it| it.bit_fields());
     "bitfield_ro", -2, Read(field::bitfield_ro, Budgeted), [ReadOnly Fast], "6.0.0",
         "O(1) per operation",
         "Read integers of any width at bit offsets of a string.",
@@ -111,7 +111,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Bitmap, level: APPLICATIONS;
             block("encoding_offset", &[string("encoding"), integer("offset")])
                 .after("GET").optional().multiple().multiple_token()
         ],
-        +reads: |it| it.bit_fields();
+        reads: Some(|it| it.bit_fields());
 };
 
 /// Checks that a bit offset is a number, and lies within the longest string.

@@ -15,11 +15,11 @@ use neokv_engine::Direction;
 use neokv_resp::Reply;
 
 use super::declare::argument::words::{KEYS, double};
-use super::declare::{Argument, Blocks, Change, Undo, specs};
+use super::declare::{Argument, Blocks, Change, Undo, commands};
 use super::list::{End, SIDES, ends};
 use super::multi_pop::MultiPop;
 use super::zset::{ENDS, MULTI_POP_COST, remove};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::Tx;
 use crate::keyspace::float::LongDouble;
@@ -29,10 +29,8 @@ const KEYS_AND_TIMEOUT: &[Argument] = &[KEYS, TIMEOUT];
 const FRACTIONS: &[Change] = &[("6.0.0", "The timeout may have a fraction.")];
 const SORTED_POP_COST: &str = "O(log(N)) for a sorted set of N members";
 
-crate::released_table!();
-
 /// The blocking pops.
-pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
     "blpop", -3, Write(blpop), [Write Blocking], "2.0.0", "O(N) for N keys given",
         "Pop the head of the first non-empty list, waiting up to the timeout for one.",
         keys: &[but_last(&[Rw, Access, Delete])],
@@ -40,8 +38,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
         blocks: waits(KeyType::List, last_timeout, Some(undo::blpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        +events: |it| it.each_changed('l', "lpop"),
-        +reads: |it| it.head();
+        events: Some(|it| it.each_changed('l', "lpop")),
+        reads: Some(|it| it.head());
     "brpop", -3, Write(brpop), [Write Blocking], "2.0.0", "O(N) for N keys given",
         "Pop the tail of the first non-empty list, waiting up to the timeout for one.",
         keys: &[but_last(&[Rw, Access, Delete])],
@@ -49,8 +47,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
         blocks: waits(KeyType::List, last_timeout, Some(undo::brpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        +events: |it| it.each_changed('l', "rpop"),
-        +reads: |it| it.tail();
+        events: Some(|it| it.each_changed('l', "rpop")),
+        reads: Some(|it| it.tail());
     "blmove", 6, Write(blmove), [Write DenyOom Blocking], "6.2.0", "O(1)",
         "Like LMOVE, but wait up to the timeout for the source to have an element.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
@@ -60,8 +58,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
             key("source", 0), key("destination", 1),
             one_of("wherefrom", SIDES), one_of("whereto", SIDES), TIMEOUT
         ],
-        +events: ends::move_events,
-        +reads: |it| it.chosen_end();
+        events: Some(ends::move_events),
+        reads: Some(|it| it.chosen_end());
     "brpoplpush", 4, Write(brpoplpush), [Write DenyOom Blocking], "2.2.0", "O(1)",
         "Like RPOPLPUSH, but wait up to the timeout for the source to have an element.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
@@ -70,8 +68,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
         arguments: &[key("source", 0), key("destination", 1), TIMEOUT],
         history: FRACTIONS,
         deprecated: Some(("6.2.0", "`BLMOVE source destination RIGHT LEFT timeout`")),
-        +events: ends::move_events,
-        +reads: |it| it.tail();
+        events: Some(ends::move_events),
+        reads: Some(|it| it.tail());
     "blmpop", -5, Write(blmpop), [Write Blocking], "7.0.0",
         "O(N+M) for N keys given and M elements popped",
         "Like LMPOP, but wait up to the timeout for one of the lists to have an element.",
@@ -82,8 +80,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
             TIMEOUT, integer("numkeys"), KEYS, one_of("where", SIDES),
             integer("count").after("COUNT").optional()
         ],
-        +events: |it| ends::pop_first_events(it, 2),
-        +reads: |it| it.chosen_end();
+        events: Some(|it| ends::pop_first_events(it, 2)),
+        reads: Some(|it| it.chosen_end());
     "bzpopmin", -3, Write(bzpopmin), [Write Blocking Fast], "5.0.0", SORTED_POP_COST,
         "Pop the lowest member of the first non-empty sorted set, waiting up to the timeout.",
         keys: &[but_last(&[Rw, Access, Delete])],
@@ -92,8 +90,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
         blocks: waits(KeyType::Zset, last_timeout, Some(undo::bzpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        +events: |it| it.each_changed('z', "zpopmin"),
-        +reads: |it| it.head();
+        events: Some(|it| it.each_changed('z', "zpopmin")),
+        reads: Some(|it| it.head());
     "bzpopmax", -3, Write(bzpopmax), [Write Blocking Fast], "5.0.0", SORTED_POP_COST,
         "Pop the highest member of the first non-empty sorted set, waiting up to the timeout.",
         keys: &[but_last(&[Rw, Access, Delete])],
@@ -102,8 +100,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
         blocks: waits(KeyType::Zset, last_timeout, Some(undo::bzpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        +events: |it| it.each_changed('z', "zpopmax"),
-        +reads: |it| it.tail();
+        events: Some(|it| it.each_changed('z', "zpopmax")),
+        reads: Some(|it| it.tail());
     "bzmpop", -5, Write(bzmpop), [Write Blocking], "7.0.0", MULTI_POP_COST,
         "Like ZMPOP, but wait up to the timeout for one of the sorted sets to have a member.",
         keys: &[counted_at(2, &[Rw, Access, Delete])],
@@ -114,8 +112,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
             TIMEOUT, integer("numkeys"), KEYS, one_of("where", ENDS),
             integer("count").after("COUNT").optional()
         ],
-        +events: |it| remove::pop_first_events(it, 2),
-        +reads: |it| it.chosen_end();
+        events: Some(|it| remove::pop_first_events(it, 2)),
+        reads: Some(|it| it.chosen_end());
 };
 
 const fn waits(

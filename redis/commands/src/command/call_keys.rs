@@ -1,6 +1,6 @@
 //! The keys that a call names.
 //!
-//! A [`KeySpec`] has no room for a function, so an `unknown` one finds its row's `+find_keys` in
+//! A [`KeySpec`] has no room for a function, so an `unknown` one finds its row's `find_keys` in
 //! the table. That is why this code is not in `declare`, on which the table depends.
 
 use bytes::Bytes;
@@ -23,7 +23,7 @@ fn bounds(spec: KeySpec, args: &Args) -> Option<(usize, usize, usize)> {
     if !matches!(spec.find, FindKeys::Unknown) {
         return spec.bounds(args);
     }
-    let (keys, step) = table::spec_of_call(args)?.find_keys?(args)?;
+    let (keys, step) = table::find(args).ok()?.1.find_keys?(args)?;
     (keys.end <= args.len()).then_some((keys.start, keys.end, step.max(1)))
 }
 
@@ -34,7 +34,6 @@ pub fn keys<'a>(specs: &'static [KeySpec], args: &'a Args) -> impl Iterator<Item
 
 /// The arguments of a blocking command, with only those of the keys that it waits for that `keep`
 /// accepts. `None` if it accepts none. Malformed arguments stay as they are, for the handler.
-#[doc(hidden)]
 pub fn retain_awaited(
     specs: &[KeySpec],
     args: &Args,

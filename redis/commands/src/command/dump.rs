@@ -15,8 +15,8 @@ use neokv_engine::Direction;
 use neokv_rdb::{Dump, DumpBuilder, Element, ValueType};
 use neokv_resp::Reply;
 
-use super::declare::{Events, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{Events, commands};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Payload, Tx, TypeOps, View};
 use crate::number;
@@ -24,10 +24,8 @@ use crate::number;
 const BUSY_KEY: &str = "BUSYKEY Target key name already exists.";
 const MISSING_PIECE: &str = "ERR the key is missing or shorter than the offset of APPEND";
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
     "dump", 2, Read(dump, Budgeted), [ReadOnly], "2.6.0",
         "O(N) for a value of N elements or chunks",
         "Serialise a value in the RDB format, for RESTORE here or in Redis.",
@@ -54,8 +52,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
             ("5.0.0", "Accepts `ABSTTL`."),
             ("5.0.0", "Accepts `IDLETIME` and `FREQ`."),
         ],
-        +is_leader_only: |args| args.get(3).is_some_and(|it| Dump::is_module_value(it)),
-        +events: restore_events;
+        is_leader_only: Some(|args| args.get(3).is_some_and(|it| Dump::is_module_value(it))),
+        events: Some(restore_events);
 };
 
 fn dump(view: &View<'_>, args: &Args) -> CommandResult {

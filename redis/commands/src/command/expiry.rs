@@ -8,8 +8,8 @@ use neokv_resp::Reply;
 
 use super::args::ExpiryUnit;
 use super::declare::argument::words::{one_of, token};
-use super::declare::{Argument, Change, Events, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{Argument, Change, Events, commands};
+use super::{Args, Command, CommandResult, args};
 use crate::error::{CommandError, shown};
 use crate::keyspace::{Tx, View};
 use crate::number;
@@ -23,73 +23,71 @@ const CONDITION_ADDED: &[Change] =
     &[("7.0.0", "Accepts the conditions `NX`, `XX`, `GT` and `LT`.")];
 const MINUS_TWO_ADDED: &[Change] = &[("2.8.0", "A missing key returns -2 instead of -1.")];
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic;
     "expire", -3, Write(expire), [Write Fast], "1.0.0", "O(1)",
         "Expire a key after the given number of seconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("seconds"), CONDITION],
         history: CONDITION_ADDED,
-        +roles: &[MayGrow],
-        +events: expire_events,
-        +effects: Rule::Deadline;
+        roles: &[MayGrow],
+        events: Some(expire_events),
+        effects: Some(Rule::Deadline);
     "pexpire", -3, Write(pexpire), [Write Fast], "2.6.0", "O(1)",
         "Expire a key after the given number of milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("milliseconds"), CONDITION],
         history: CONDITION_ADDED,
-        +roles: &[MayGrow],
-        +events: expire_events,
-        +effects: Rule::Deadline;
+        roles: &[MayGrow],
+        events: Some(expire_events),
+        effects: Some(Rule::Deadline);
     "expireat", -3, Write(expireat), [Write Fast], "1.2.0", "O(1)",
         "Expire a key at the given Unix time, in seconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-seconds"), CONDITION],
         history: CONDITION_ADDED,
-        +roles: &[MayGrow],
-        +events: expire_events,
-        +effects: Rule::Deadline;
+        roles: &[MayGrow],
+        events: Some(expire_events),
+        effects: Some(Rule::Deadline);
     "pexpireat", -3, Write(pexpireat), [Write Fast], "2.6.0", "O(1)",
         "Expire a key at the given Unix time, in milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-milliseconds"), CONDITION],
         history: CONDITION_ADDED,
-        +roles: &[MayGrow],
-        +events: expire_events,
-        +effects: Rule::Deadline;
+        roles: &[MayGrow],
+        events: Some(expire_events),
+        effects: Some(Rule::Deadline);
     "ttl", 2, Read(ttl, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Report the seconds until a key expires: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
         history: MINUS_TWO_ADDED,
         tips: &["nondeterministic_output"],
-        +reads: |_| Ok(());
+        reads: Some(|_| Ok(()));
     "pttl", 2, Read(pttl, Latest), [ReadOnly Fast], "2.6.0", "O(1)",
         "Report the milliseconds until a key expires: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
         history: MINUS_TWO_ADDED,
         tips: &["nondeterministic_output"],
-        +reads: |_| Ok(());
+        reads: Some(|_| Ok(()));
     "expiretime", 2, Read(expiretime, Latest), [ReadOnly Fast], "7.0.0", "O(1)",
         "Report when a key expires, in Unix seconds: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
-        +reads: |_| Ok(());
+        reads: Some(|_| Ok(()));
     "pexpiretime", 2, Read(pexpiretime, Latest), [ReadOnly Fast], "7.0.0", "O(1)",
         "Report when a key expires, in Unix milliseconds: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
-        +reads: |_| Ok(());
+        reads: Some(|_| Ok(()));
     "persist", 2, Write(persist), [Write Fast], "2.2.0", "O(1)",
         "Clear a key's TTL so that it never expires.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY],
-        +roles: &[MayGrow],
-        +events: |it| it.if_counted('g', "persist"),
-        +effects: Rule::Deadline;
+        roles: &[MayGrow],
+        events: Some(|it| it.if_counted('g', "persist")),
+        effects: Some(Rule::Deadline);
 };
 
 fn expire(tx: &mut Tx<'_>, args: &Args) -> CommandResult {

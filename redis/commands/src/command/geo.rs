@@ -31,9 +31,9 @@ mod search;
 mod tests;
 mod words;
 
-use super::CommandSpec;
+use super::Command;
 use super::declare::argument::words::{block, double, integer, key, one_of, string, token};
-use super::declare::{Argument, Change, specs};
+use super::declare::{Argument, Change, commands};
 
 const LONGITUDE: Argument = double("longitude");
 const LATITUDE: Argument = double("latitude");
@@ -77,10 +77,8 @@ const UNITS_IN_ANY_CASE: Change = ("7.0.0", "Units may be written in any case.")
 const SEARCH_COST: &str =
     "O(N+log(M)) for N members in the grid cells that cover the area, in a sorted set of M";
 
-crate::released_table!();
-
 /// The commands about places.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Geo, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Geo, level: APPLICATIONS;
     "geoadd", -5, Write(members::geoadd), [Write DenyOom], "3.2.0",
         "O(log(N)) per member written to a sorted set of N members",
         "Write members to a sorted set, with scores that encode their coordinates.",
@@ -91,31 +89,31 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Geo, level: APPLICATIONS;
             block("longitude_latitude_member", &[LONGITUDE, LATITUDE, MEMBER]).multiple()
         ],
         history: &[("6.2.0", "Takes a condition (`NX`, `XX`), and `CH` to count changes.")],
-        +events: |it| it.each_changed('z', "zadd"),
-        +reads: |it| it.named(2, 1);
+        events: Some(|it| it.each_changed('z', "zadd")),
+        reads: Some(|it| it.named(2, 1));
     "geopos", -2, Read(members::geopos, Budgeted), [ReadOnly], "3.2.0", "O(N) for N members given",
         "Look up the coordinates of members, with nil for each missing one.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, MEMBER.multiple()],
-        +reads: |it| it.named(2, 1);
+        reads: Some(|it| it.named(2, 1));
     "geodist", -4, Read(members::geodist, Budgeted), [ReadOnly], "3.2.0",
         "O(log(N)) for a sorted set of N members",
         "Measure the great-circle distance between two members; nil if either is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("member1"), string("member2"), UNIT.optional()],
-        +reads: |it| it.named(2, 1);
+        reads: Some(|it| it.named(2, 1));
     "geohash", -2, Read(members::geohash, Budgeted), [ReadOnly], "3.2.0",
         "O(log(N)) per member looked up in a sorted set of N members",
         "Spell the places of members as 11-character geohashes, with nil for each missing one.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, MEMBER.multiple()],
-        +reads: |it| it.named(2, 1);
+        reads: Some(|it| it.named(2, 1));
     "geosearch", -7, Read(search::geosearch, Budgeted), [ReadOnly], "6.2.0", SEARCH_COST,
         "Find the members within a polygon, or a circle or box around a point or a member.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, FROM, BY, ORDER, COUNT, WITHCOORD, WITHDIST, WITHHASH],
         history: &[UNITS_IN_ANY_CASE, TAKES_POLYGON],
-        +reads: |it| it.any();
+        reads: Some(|it| it.any());
     "geosearchstore", -8, Write(search::geosearchstore), [Write DenyOom], "6.2.0", SEARCH_COST,
         "Store the result of GEOSEARCH in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), at(2, &[Ro, Access])],
@@ -124,8 +122,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Geo, level: APPLICATIONS;
             token("STOREDIST").optional()
         ],
         history: &[UNITS_IN_ANY_CASE, TAKES_POLYGON],
-        +events: |it| it.each_stored('z', "geosearchstore"),
-        +reads: |it| it.any();
+        events: Some(|it| it.each_stored('z', "geosearchstore")),
+        reads: Some(|it| it.any());
     "georadius", -6, Write(search::georadius), [Write DenyOom], "3.2.0", SEARCH_COST,
         "Find the members within a radius of a point, and return or store them.",
         keys: &[
@@ -139,8 +137,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Geo, level: APPLICATIONS;
         ],
         history: &[TAKES_ANY, UNITS_IN_ANY_CASE],
         deprecated: Some(("6.2.0", "`GEOSEARCH key FROMLONLAT … BYRADIUS …`, or `GEOSEARCHSTORE`")),
-        +events: |it| it.each_stored('z', "georadiusstore"),
-        +reads: |it| it.any();
+        events: Some(|it| it.each_stored('z', "georadiusstore")),
+        reads: Some(|it| it.any());
     "georadiusbymember", -5, Write(search::georadiusbymember), [Write DenyOom], "3.2.0",
         SEARCH_COST,
         "Find the members within a radius of a member, and return or store them.",
@@ -154,8 +152,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Geo, level: APPLICATIONS;
         ],
         history: &[UNITS_IN_ANY_CASE],
         deprecated: Some(("6.2.0", "`GEOSEARCH key FROMMEMBER … BYRADIUS …`, or `GEOSEARCHSTORE`")),
-        +events: |it| it.each_stored('z', "georadiusstore"),
-        +reads: |it| it.any();
+        events: Some(|it| it.each_stored('z', "georadiusstore")),
+        reads: Some(|it| it.any());
     "georadius_ro", -6, Read(search::georadius_ro, Budgeted), [ReadOnly], "3.2.10", SEARCH_COST,
         "Find the members within a radius of a point, without the options that store.",
         keys: &[one(&[Ro, Access])],
@@ -165,12 +163,12 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Geo, level: APPLICATIONS;
         ],
         history: &[TAKES_ANY],
         deprecated: Some(("6.2.0", "`GEOSEARCH key FROMLONLAT … BYRADIUS …`")),
-        +reads: |it| it.any();
+        reads: Some(|it| it.any());
     "georadiusbymember_ro", -5, Read(search::georadiusbymember_ro, Budgeted), [ReadOnly], "3.2.10",
         SEARCH_COST,
         "Find the members within a radius of a member, without the options that store.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, MEMBER, RADIUS, UNIT, WITHCOORD, WITHDIST, WITHHASH, COUNT, ORDER],
         deprecated: Some(("6.2.0", "`GEOSEARCH key FROMMEMBER … BYRADIUS …`")),
-        +reads: |it| it.any();
+        reads: Some(|it| it.any());
 };

@@ -13,9 +13,9 @@ use neokv_resp::Reply;
 use self::options::{Expiry, Options, fields, split};
 use super::args::ExpiryUnit::{self, AtMilliseconds, AtSeconds, Milliseconds, Seconds};
 use super::declare::argument::words::{block, integer, one_of, string, token, unix_time};
-use super::declare::{Argument, Events, specs};
+use super::declare::{Argument, Events, commands};
 use super::expiry::{Conditions, rounded_seconds};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, Tx, View};
 
@@ -34,64 +34,64 @@ const PXAT: Argument = unix_time("unix-time-milliseconds").after("PXAT");
 const COST: &str = "O(N) for N fields given";
 
 /// The commands of this file.
-pub(super) const SPECS: &[CommandSpec] = specs! { Hash, level: FIELD_EXPIRY;
+pub(super) const COMMANDS: &[Command] = commands! { Hash, level: FIELD_EXPIRY;
     "hexpire", -6, Write(|tx, args| expire(tx, args, Seconds, "hexpire")), [Write Fast], "7.4.0",
         COST, "Make hash fields expire after a number of seconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("seconds"), CONDITION, FIELDS],
-        +roles: &[MayGrow],
-        +events: |it| changed_events(it, "hexpire"),
-        +reads: |it| it.fields(1);
+        roles: &[MayGrow],
+        events: Some(|it| changed_events(it, "hexpire")),
+        reads: Some(|it| it.fields(1));
     "hpexpire", -6, Write(|tx, args| expire(tx, args, Milliseconds, "hpexpire")), [Write Fast],
         "7.4.0", COST, "Make hash fields expire after a number of milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("milliseconds"), CONDITION, FIELDS],
-        +roles: &[MayGrow],
-        +events: |it| changed_events(it, "hexpire"),
-        +reads: |it| it.fields(1);
+        roles: &[MayGrow],
+        events: Some(|it| changed_events(it, "hexpire")),
+        reads: Some(|it| it.fields(1));
     "hexpireat", -6, Write(|tx, args| expire(tx, args, AtSeconds, "hexpireat")), [Write Fast],
         "7.4.0", COST, "Make hash fields expire at a Unix time in seconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-seconds"), CONDITION, FIELDS],
-        +roles: &[MayGrow],
-        +events: |it| changed_events(it, "hexpire"),
-        +reads: |it| it.fields(1);
+        roles: &[MayGrow],
+        events: Some(|it| changed_events(it, "hexpire")),
+        reads: Some(|it| it.fields(1));
     "hpexpireat", -6, Write(|tx, args| expire(tx, args, AtMilliseconds, "hpexpireat")),
         [Write Fast], "7.4.0", COST, "Make hash fields expire at a Unix time in milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-milliseconds"), CONDITION, FIELDS],
-        +roles: &[MayGrow],
-        +events: |it| changed_events(it, "hexpire"),
-        +reads: |it| it.fields(1);
+        roles: &[MayGrow],
+        events: Some(|it| changed_events(it, "hexpire")),
+        reads: Some(|it| it.fields(1));
     "hpersist", -5, Write(hpersist), [Write Fast], "7.4.0", COST,
         "Remove the expiry of hash fields.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, FIELDS],
-        +roles: &[MayGrow],
-        +events: |it| it.each_changed('h', "hpersist"),
-        +reads: |it| it.fields(1);
+        roles: &[MayGrow],
+        events: Some(|it| it.each_changed('h', "hpersist")),
+        reads: Some(|it| it.fields(1));
     "httl", -5, Read(|view, args| time(view, args, Seconds), Budgeted), [ReadOnly Fast], "7.4.0",
         COST, "Report the seconds until hash fields expire; -1 without expiry, -2 if missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, FIELDS],
         tips: &["nondeterministic_output"],
-        +reads: |it| it.fields(1);
+        reads: Some(|it| it.fields(1));
     "hpttl", -5, Read(|view, args| time(view, args, Milliseconds), Budgeted), [ReadOnly Fast],
         "7.4.0", COST, "Like HTTL, in milliseconds.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, FIELDS],
         tips: &["nondeterministic_output"],
-        +reads: |it| it.fields(1);
+        reads: Some(|it| it.fields(1));
     "hexpiretime", -5, Read(|view, args| time(view, args, AtSeconds), Budgeted), [ReadOnly Fast],
         "7.4.0", COST, "Report the Unix time in seconds at which hash fields expire.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, FIELDS],
-        +reads: |it| it.fields(1);
+        reads: Some(|it| it.fields(1));
     "hpexpiretime", -5, Read(|view, args| time(view, args, AtMilliseconds), Budgeted),
         [ReadOnly Fast], "7.4.0", COST, "Like HEXPIRETIME, in milliseconds.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, FIELDS],
-        +reads: |it| it.fields(1);
+        reads: Some(|it| it.fields(1));
     "hgetex", -5, Write(hgetex), [Write Fast], "8.0.0", COST,
         "Read hash fields, and optionally set or remove their expiry.",
         keys: &[one(&[Rw, Access, Update])],
@@ -99,9 +99,9 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Hash, level: FIELD_EXPIRY;
         arguments: &[
             KEY, one_of("expiration", &[EX, PX, EXAT, PXAT, token("PERSIST")]).optional(), FIELDS
         ],
-        +roles: &[MayGrow],
-        +events: hgetex_events,
-        +reads: |it| it.fields(1);
+        roles: &[MayGrow],
+        events: Some(hgetex_events),
+        reads: Some(|it| it.fields(1));
     "hsetex", -6, Write(hsetex), [Write DenyOom Fast], "8.0.0", COST,
         "Write hash fields together with their expiry; all or none of them.",
         keys: &[one(&[Rw, Insert])],
@@ -115,15 +115,15 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Hash, level: FIELD_EXPIRY;
                 block("data", &[string("field"), string("value")]).multiple(),
             ]).after("FIELDS"),
         ],
-        +events: hsetex_events,
-        +reads: |it| it.fields(2);
+        events: Some(hsetex_events),
+        reads: Some(|it| it.fields(2));
     "hgetdel", -5, Write(hgetdel), [Write Fast], "8.0.0", COST,
         "Read hash fields and delete them.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, FIELDS],
-        +events: |it| it.each_changed('h', "hdel"),
-        +reads: |it| it.fields(1);
+        events: Some(|it| it.each_changed('h', "hdel")),
+        reads: Some(|it| it.fields(1));
 };
 
 /// Replies with what `change` makes of each field that exists, given its expiry, and with `missing`

@@ -18,8 +18,8 @@ use bytes::Bytes;
 use neokv_resp::Reply;
 
 use self::sketch::Sketch;
-use super::declare::specs;
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::commands;
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Blob, BlobEntry, Tx, View};
 
@@ -29,17 +29,15 @@ const REGISTERS: usize = 1 << 14;
 /// The values of all registers, each below 64.
 type Registers = [u8; REGISTERS];
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { HyperLogLog, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { HyperLogLog, level: APPLICATIONS;
     "pfadd", -2, Write(pfadd), [Write DenyOom Fast], "2.8.9", "O(1) per element",
         "Record elements in a HyperLogLog; returns 1 if that created or changed it.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").optional().multiple()],
-        +events: |it| it.if_counted('$', "pfadd"),
-        +effects: Rule::Command,
-        +reads: |it| it.all();
+        events: Some(|it| it.if_counted('$', "pfadd")),
+        effects: Some(Rule::Command),
+        reads: Some(|it| it.all());
     "pfcount", -2, Read(pfcount, Budgeted), [ReadOnly], "2.8.9", "O(1) per key",
         "Estimate how many distinct elements one or more HyperLogLogs have recorded together.",
         keys: &[all(&[Rw, Access]).note("Declared `RW` for compatibility; it never writes.")],
@@ -48,7 +46,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { HyperLogLog, level: APPLICATIO
         "Extend a HyperLogLog by everything that others have recorded.",
         keys: &[one(&[Rw, Access, Insert]), from(2, &[Ro, Access])],
         arguments: &[key("destkey", 0), key("sourcekey", 1).multiple()],
-        +events: |it| it.always('$', "pfadd");
+        events: Some(|it| it.always('$', "pfadd"));
 };
 
 /// What decoding one sketch counts as, in rows of a reader's budget.

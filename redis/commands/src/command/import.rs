@@ -32,10 +32,10 @@ use neokv_engine::KeyRange;
 use neokv_resp::Reply;
 
 use super::declare::keys::keys;
-use super::declare::{CommandTable, Role, specs};
+use super::declare::{CommandTable, Role, commands};
 use super::json::splice;
 use super::table::{self, Index};
-use super::{Args, Command, CommandResult, CommandSpec, Handler, args};
+use super::{Args, Command, CommandResult, Handler, args};
 use crate::error::{CommandError, shown};
 use crate::keyspace::Tx;
 use crate::keyspace::journal::Rule;
@@ -56,14 +56,11 @@ pub const MORE: &str = "more";
 pub const NOT_RUN: &str = "is not a write that an import can run";
 
 /// How the error begins for a JSON write that may have had another result on its source.
-#[doc(hidden)]
 pub const UNKNOWN_RESULT: &str = "ERR the result depends on the source's JSON module";
 
 /// The word after the path of an imported JSON.DEL whose source keeps an emptied document.
-#[doc(hidden)]
 pub const KEEP_EMPTY: &str = "KEEPEMPTY";
 /// The same for a source that deletes its key.
-#[doc(hidden)]
 pub const DELETE_EMPTY: &str = "DELEMPTY";
 
 /// Words before the first command.
@@ -72,10 +69,8 @@ const HEAD_WORDS: usize = 5;
 /// A flush stops once the names of its keys have this many bytes.
 const FLUSH_BYTES: usize = 1 << 20;
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic;
     "importapply", -5, Write(importapply), [Write DenyOom NoScript], "7.2.0",
         "Depends on the commands",
         "Run the writes of another server atomically, if a position key has the expected value.",
@@ -91,24 +86,23 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         level: CORRECTIONS,
         // It names many, which the server finds by its role.
         database: Some(|_| None),
-        +roles: &[Imports, NotQueued],
-        +is_leader_only: has_leader_only,
-        +events: |_| ();
+        roles: &[Imports, NotQueued],
+        is_leader_only: Some(has_leader_only),
+        events: Some(|_| ());
 };
 
 /// The data commands that a client may send.
-static ALLOWED: LazyLock<Index> = LazyLock::new(|| Index::of_rows(table::for_clients()));
+static ALLOWED: LazyLock<Index> = LazyLock::new(|| Index::of(table::for_clients()));
 
 /// Those, and what the leader logs in their place.
 static LOGGED: LazyLock<Index> =
-    LazyLock::new(|| Index::of_rows(table::for_clients().chain(splice::SPECS)));
+    LazyLock::new(|| Index::of(table::for_clients().chain(splice::COMMANDS)));
 
 impl Command {
     /// Whether it runs other commands for an import. Cheap for plain reads and writes.
-    #[doc(hidden)]
     #[inline]
     pub fn is_import(&self) -> bool {
-        self.database.is_some() && table::spec(self).is(Role::Imports)
+        self.database.is_some() && self.is(Role::Imports)
     }
 
     /// How many positions of its entry, and so versions, a call of this many words takes.

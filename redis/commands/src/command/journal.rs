@@ -5,39 +5,39 @@ use neokv_encoding::hlc;
 use neokv_encoding::level::JOURNAL;
 use neokv_resp::Reply;
 
-use super::declare::specs;
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::commands;
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, journal};
 use crate::number;
 
 /// Their scope keeps them from a Region that is frozen, or has changed since they were proposed.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server, level: JOURNAL;
+pub(crate) const COMMANDS: &[Command] = commands! { Server, level: JOURNAL;
     "journalstart", 4, WriteAlone(start), [Write], "7.2.0", "O(1)",
         "Replace a generation of the journal by an empty one.",
         arguments: &[integer("generation"), integer("timestamp"), integer("next")],
         scope: Some(Slot(|_| None)),
-        +roles: &[KeepsJournal];
+        roles: &[KeepsJournal];
     "journalstop", 2, WriteAlone(stop), [Write], "7.2.0", "O(1)",
         "Switch the journal off, and delete its records.",
         arguments: &[integer("generation")],
         scope: Some(Slot(|_| None)),
-        +roles: &[KeepsJournal];
+        roles: &[KeepsJournal];
     "journaltick", 3, WriteAlone(tick), [Write], "7.2.0", "O(1)",
         "Raise the journal clock.",
         arguments: &[integer("generation"), integer("timestamp")],
         scope: Some(Slot(|_| None)),
-        +roles: &[KeepsJournal, KeepsClock];
+        roles: &[KeepsJournal, KeepsClock];
     "journaltrim", 3, WriteAlone(trim), [Write], "7.2.0", "O(N) for N lanes",
         "Delete the records before a timestamp.",
         arguments: &[integer("generation"), integer("timestamp")],
         scope: Some(Slot(|_| None)),
-        +roles: &[KeepsJournal, KeepsClock];
+        roles: &[KeepsJournal, KeepsClock];
     "journalunit", 2, Write(unit), [Write], "7.2.0", "O(N) for N effects",
         "Record the preceding commands of an evaluated entry as one unit.",
         arguments: &[integer("commands")],
         scope: Some(Slot(|_| None)),
-        +roles: &[KeepsJournal];
+        roles: &[KeepsJournal];
 };
 
 /// What a leader proposes for its Region's journal.

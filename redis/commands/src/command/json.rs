@@ -41,8 +41,8 @@ use neokv_resp::Reply;
 pub(super) use self::write::restore;
 use super::declare::argument::words::string;
 use super::declare::keys::FindKeys;
-use super::declare::{Argument, KeySpec, specs};
-use super::{Args, CommandResult, CommandSpec};
+use super::declare::{Argument, KeySpec, commands};
+use super::{Args, Command, CommandResult};
 use crate::keyspace::View;
 
 const CATEGORY: &[&str] = &["@json"];
@@ -51,7 +51,7 @@ const PATH: Argument = string("path");
 const VALUE: Argument = string("json");
 
 /// The commands of this module.
-pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
+pub(super) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
     "json.set", -4, Write(write::set), [Write DenyOom], "8.0.0", COST,
         "Store a document, or write a value at a path of one.",
         keys: &[one(&[Rw, Update])],
@@ -62,120 +62,120 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
             one_of("condition", &[token("NX"), token("XX")]).optional(),
         ],
         categories: CATEGORY,
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.set"),
-        +reads: |it| it.all();
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.set")),
+        reads: Some(|it| it.all());
     "json.mset", -4, Write(write::mset), [Write DenyOom], "8.0.0", COST,
         "Write values at paths of several documents atomically.",
         keys: &[KeySpec { find: FindKeys::ToLast { step: 3 }, ..one(&[Rw, Update]) }],
         arguments: &[block("triple", &[KEY, PATH, VALUE]).multiple()],
         categories: CATEGORY,
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.mset"),
-        +reads: |it| it.all();
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.mset")),
+        reads: Some(|it| it.all());
     "json.merge", 4, Write(write::merge), [Write DenyOom], "8.0.0", COST,
         "Apply a merge patch (RFC 7396) to each match of a path.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, PATH, VALUE],
         categories: CATEGORY,
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.merge"),
-        +reads: |it| it.all();
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.merge")),
+        reads: Some(|it| it.all());
     "json.del", -2, Write(write::del), [Write], "8.0.0", COST,
         "Remove the matches of a path, and count them.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, PATH.optional()],
         categories: CATEGORY,
-        +roles: &[MayGrow],
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.del"),
-        +reads: |it| it.all();
+        roles: &[MayGrow],
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.del")),
+        reads: Some(|it| it.all());
     "json.forget", -2, Write(write::del), [Write], "8.0.0", COST,
         "Do the same as JSON.DEL.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, PATH.optional()],
         categories: CATEGORY,
-        +roles: &[MayGrow],
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.del"),
-        +reads: |it| it.all();
+        roles: &[MayGrow],
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.del")),
+        reads: Some(|it| it.all());
     "json.clear", -2, Write(write::clear), [Write], "8.0.0", COST,
         "Empty the arrays and objects that a path matches, and make its numbers 0.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, PATH.optional()],
         categories: CATEGORY,
-        +roles: &[MayGrow],
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.clear"),
-        +reads: |it| it.all();
+        roles: &[MayGrow],
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.clear")),
+        reads: Some(|it| it.all());
     "json.numincrby", 4, Write(scalars::numincrby), [Write DenyOom], "8.0.0", COST,
         "Add to each number that a path matches.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, PATH, double("number")],
         answers: Stored,
         categories: CATEGORY,
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.numincrby"),
-        +in_resp3: scalars::results_in_resp3;
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.numincrby")),
+        in_resp3: Some(scalars::results_in_resp3);
     "json.nummultby", 4, Write(scalars::nummultby), [Write DenyOom], "8.0.0", COST,
         "Multiply each number that a path matches.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, PATH, double("number")],
         answers: Stored,
         categories: CATEGORY,
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.nummultby"),
-        +in_resp3: scalars::results_in_resp3;
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.nummultby")),
+        in_resp3: Some(scalars::results_in_resp3);
     "json.strappend", -3, Write(scalars::strappend), [Write DenyOom], "8.0.0", COST,
         "Extend each string that a path matches; returns the new lengths.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, PATH.optional(), VALUE],
         categories: CATEGORY,
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.strappend"),
-        +reads: |it| it.all();
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.strappend")),
+        reads: Some(|it| it.all());
     "json.toggle", -2, Write(scalars::toggle), [Write DenyOom], "8.0.0", COST,
         "Negate each boolean that a path matches.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, PATH.optional()],
         answers: Stored,
         categories: CATEGORY,
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.toggle");
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.toggle"));
     "json.arrappend", -4, Write(arrays::arrappend), [Write DenyOom], "8.0.0", COST,
         "Add values at the end of each array that a path matches.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, PATH, VALUE.multiple()],
         categories: CATEGORY,
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.arrappend"),
-        +reads: |it| it.all();
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.arrappend")),
+        reads: Some(|it| it.all());
     "json.arrinsert", -5, Write(arrays::arrinsert), [Write DenyOom], "8.0.0", COST,
         "Add values before an index of each array that a path matches.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, PATH, integer("index"), VALUE.multiple()],
         categories: CATEGORY,
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.arrinsert"),
-        +reads: |it| it.all();
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.arrinsert")),
+        reads: Some(|it| it.all());
     "json.arrpop", -2, Write(arrays::arrpop), [Write], "8.0.0", COST,
         "Take one element, by default the last, from each array that a path matches.",
         keys: &[one(&[Rw, Access, Delete])],
         arguments: &[KEY, block("place", &[PATH, integer("index").optional()]).optional()],
         answers: Stored,
         categories: CATEGORY,
-        +roles: &[MayGrow],
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.arrpop");
+        roles: &[MayGrow],
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.arrpop"));
     "json.arrtrim", 5, Write(arrays::arrtrim), [Write], "8.0.0", COST,
         "Keep only a range of indexes of each array that a path matches.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, PATH, integer("start"), integer("stop")],
         categories: CATEGORY,
-        +roles: &[MayGrow],
-        +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.arrtrim"),
-        +reads: |it| it.all();
+        roles: &[MayGrow],
+        is_leader_only: Some(|_| true),
+        events: Some(|it| it.each_changed('d', "json.arrtrim")),
+        reads: Some(|it| it.all());
     "json.get", -2, Read(get::get, Budgeted), [ReadOnly], "8.0.0", COST,
         "Read a document, or the matches of paths, as JSON text.",
         keys: &[one(&[Ro, Access])],
@@ -197,7 +197,7 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, PATH.optional()],
         categories: CATEGORY,
-        +in_resp3: |reply| Reply::Array(vec![reply.clone()]);
+        in_resp3: Some(|reply| Reply::Array(vec![reply.clone()]));
     "json.strlen", -2, Read(read::strlen, Budgeted), [ReadOnly], "8.0.0", COST,
         "Measure each string that a path matches, in bytes.",
         keys: &[one(&[Ro, Access])],
@@ -239,7 +239,7 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
         subcommands: DEBUG;
 };
 
-const DEBUG: &[CommandSpec] = specs! { Generic, level: JSON;
+const DEBUG: &[Command] = commands! { Generic, level: JSON;
     "json.debug|memory", -3, Read(read::memory, Budgeted), [ReadOnly], "8.0.0", COST,
         "Count the stored bytes of each match of a path.",
         keys: &[at(2, &[Ro, Access])],

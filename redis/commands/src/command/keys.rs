@@ -9,28 +9,26 @@ use neokv_resp::Reply;
 
 pub use self::random::draw_by_weight;
 use self::random::{each_reply, randomkey};
-use super::declare::specs;
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::commands;
+use super::{Args, Command, CommandResult, args};
 use crate::keyspace::{Tx, View};
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic;
     "del", -2, Write(del), [Write], "1.0.0", "O(N) for N keys, regardless of their size",
         "Delete the given keys; returns the number deleted. Compaction frees the space.",
         keys: &[all(&[Rm, Delete])],
         arguments: &[KEYS],
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
-        +events: |it| it.each_stored('g', "del"),
-        +overwrites: |_| true;
+        events: Some(|it| it.each_stored('g', "del")),
+        overwrites: Some(|_| true);
     "unlink", -2, Write(del), [Write Fast], "4.0.0", "O(1) per key, regardless of its size",
         "Delete the given keys, exactly as DEL does.",
         keys: &[all(&[Rm, Delete])],
         arguments: &[KEYS],
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
-        +events: |it| it.each_stored('g', "del"),
-        +overwrites: |_| true;
+        events: Some(|it| it.each_stored('g', "del")),
+        overwrites: Some(|_| true);
     "exists", -2, Read(exists, Budgeted), [ReadOnly Fast], "1.0.0", "O(N) for N keys",
         "Count how many of the given keys exist; a repeated key counts each time.",
         keys: &[all(&[Ro])],
@@ -51,7 +49,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         "Pick a key name at random; nil if there is no key.",
         scope: Some(EveryRegion(each_reply)),
         tips: &["request_policy:all_shards", "nondeterministic_output"],
-        +roles: &[DrawsKey];
+        roles: &[DrawsKey];
 };
 
 fn del(tx: &mut Tx<'_>, args: &Args) -> CommandResult {

@@ -7,9 +7,9 @@
 use bytes::Bytes;
 use neokv_resp::Reply;
 
-use super::declare::specs;
+use super::declare::commands;
 use super::string::MAX_STRING;
-use super::{Args, CommandResult, CommandSpec, args};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Blob, View};
 use crate::number;
@@ -18,10 +18,8 @@ use crate::number;
 /// its cells of four bytes exceed the longest string.
 const MAX_CELLS: u64 = MAX_STRING / 4;
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { String, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { String, level: APPLICATIONS;
     "lcs", -3, Read(lcs, Blocking), [ReadOnly], "7.0.0", "O(N*M) for strings of N and M bytes",
         "Return the longest common subsequence of two strings, its length or its positions.",
         keys: &[two(&[Ro, Access])],

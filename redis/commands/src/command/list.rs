@@ -34,8 +34,8 @@ mod read;
 mod tests;
 
 use super::declare::argument::words::token;
-use super::declare::{Argument, specs};
-use super::{CommandSpec, args};
+use super::declare::{Argument, commands};
+use super::{Command, args};
 use crate::error::CommandError;
 
 /// One end of a list.
@@ -66,50 +66,48 @@ pub(super) const SIDES: &[Argument] = &[token("LEFT"), token("RIGHT")];
 /// What a push costs.
 const EACH_ELEMENT: &str = "O(1) per element";
 
-crate::released_table!();
-
 /// The list commands.
-pub(crate) const SPECS: &[CommandSpec] = specs! { List;
+pub(crate) const COMMANDS: &[Command] = commands! { List;
     "lpush", -3, Write(ends::lpush), [Write DenyOom Fast], "1.0.0", EACH_ELEMENT,
         "Push elements onto the head of a list, in order; returns the new length.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
         history: &[("2.4.0", "One call can push several elements.")],
-        +events: |it| it.if_counted('l', "lpush");
+        events: Some(|it| it.if_counted('l', "lpush"));
     "rpush", -3, Write(ends::rpush), [Write DenyOom Fast], "1.0.0", EACH_ELEMENT,
         "Push elements onto the tail of a list, in order; returns the new length.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
         history: &[("2.4.0", "One call can push several elements.")],
-        +events: |it| it.if_counted('l', "rpush");
+        events: Some(|it| it.if_counted('l', "rpush"));
     "lpushx", -3, Write(ends::lpushx), [Write DenyOom Fast], "2.2.0", EACH_ELEMENT,
         "Like LPUSH, but do nothing if the list does not exist.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
         history: &[("4.0.0", "One call can push several elements.")],
-        +events: |it| it.if_counted('l', "lpush");
+        events: Some(|it| it.if_counted('l', "lpush"));
     "rpushx", -3, Write(ends::rpushx), [Write DenyOom Fast], "2.2.0", EACH_ELEMENT,
         "Like RPUSH, but do nothing if the list does not exist.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
         history: &[("4.0.0", "One call can push several elements.")],
-        +events: |it| it.if_counted('l', "rpush");
+        events: Some(|it| it.if_counted('l', "rpush"));
     "lpop", -2, Write(ends::lpop), [Write Fast], "1.0.0", "O(N) for N elements popped",
         "Pop one element, or up to count elements, from the head of a list.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("6.2.0")],
         history: &[("6.2.0", "Takes a `count`.")],
-        +events: |it| it.each_changed('l', "lpop"),
-        +reads: |it| it.head();
+        events: Some(|it| it.each_changed('l', "lpop")),
+        reads: Some(|it| it.head());
     "rpop", -2, Write(ends::rpop), [Write Fast], "1.0.0", "O(N) for N elements popped",
         "Pop one element, or up to count elements, from the tail of a list.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("6.2.0")],
         history: &[("6.2.0", "Takes a `count`.")],
-        +events: |it| it.each_changed('l', "rpop"),
-        +reads: |it| it.tail();
+        events: Some(|it| it.each_changed('l', "rpop")),
+        reads: Some(|it| it.tail());
     "lmove", 5, Write(ends::lmove), [Write DenyOom], "6.2.0", "O(1)",
         "Atomically move an element from either end of one list to either end of another.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
@@ -119,16 +117,16 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
             one_of("wherefrom", SIDES),
             one_of("whereto", SIDES)
         ],
-        +events: ends::move_events,
-        +reads: |it| it.chosen_end();
+        events: Some(ends::move_events),
+        reads: Some(|it| it.chosen_end());
     "rpoplpush", 3, Write(ends::rpoplpush), [Write DenyOom], "1.2.0", "O(1)",
         "Atomically move the source list's last element to the head of the destination.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         answers: Stored,
         arguments: &[key("source", 0), key("destination", 1)],
         deprecated: Some(("6.2.0", "`LMOVE source destination RIGHT LEFT`")),
-        +events: ends::move_events,
-        +reads: |it| it.tail();
+        events: Some(ends::move_events),
+        reads: Some(|it| it.tail());
     "lmpop", -4, Write(ends::lmpop), [Write], "7.0.0",
         "O(N+M) for N keys given and M elements popped",
         "Pop from the head or tail of the first non-empty list among the given keys.",
@@ -139,8 +137,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
             one_of("where", SIDES),
             integer("count").after("COUNT").optional()
         ],
-        +events: |it| ends::pop_first_events(it, 1),
-        +reads: |it| it.chosen_end();
+        events: Some(|it| ends::pop_first_events(it, 1)),
+        reads: Some(|it| it.chosen_end());
     "llen", 2, Read(read::llen, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Report how many elements a list holds.",
         keys: &[one(&[Ro])],
@@ -149,13 +147,13 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
         "Read the list element at an index; negative indexes count from the tail.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("index")],
-        +reads: |it| it.between(2, 2);
+        reads: Some(|it| it.between(2, 2));
     "lrange", 4, Read(read::lrange, Budgeted), [ReadOnly], "1.0.0",
         "O(N) for N elements in the reply",
         "Read the list elements from index start to stop, inclusive.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("start"), integer("stop")],
-        +reads: |it| it.between(2, 3);
+        reads: Some(|it| it.between(2, 3));
     "lpos", -3, Read(read::lpos, Budgeted), [ReadOnly], "6.0.6",
         "O(N) for N elements compared, up to MAXLEN",
         "Search a list for a value and return the indexes where it occurs.",
@@ -165,12 +163,12 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
             integer("num-matches").after("COUNT").optional(),
             integer("len").after("MAXLEN").optional()
         ],
-        +reads: |it| it.up_to(2, 1);
+        reads: Some(|it| it.up_to(2, 1));
     "lset", 4, Write(edit::lset), [Write DenyOom], "1.0.0", "O(1)",
         "Overwrite the list element at an existing index.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("index"), string("element")],
-        +events: |it| it.always('l', "lset");
+        events: Some(|it| it.always('l', "lset"));
     "linsert", 5, Write(edit::linsert), [Write DenyOom], "2.2.0",
         "O(N+M) for N elements before the pivot and M between it and the nearer end",
         "Insert into a list just before or after the first occurrence of a pivot.",
@@ -179,23 +177,23 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
             KEY, one_of("where", &[token("BEFORE"), token("AFTER")]), string("pivot"),
             string("element")
         ],
-        +events: |it| it.if_counted('l', "linsert"),
-        +effects: Rule::Command,
-        +reads: |it| it.up_to(3, 1);
+        events: Some(|it| it.if_counted('l', "linsert")),
+        effects: Some(Rule::Command),
+        reads: Some(|it| it.up_to(3, 1));
     "lrem", 4, Write(edit::lrem), [Write], "1.0.0",
         "O(N+M) for a list of N elements, M of which are removed",
         "Remove occurrences of a value from a list; count sets the limit and direction.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("count"), string("element")],
-        +roles: &[MayGrow],
-        +events: |it| it.if_counted('l', "lrem"),
-        +effects: Rule::Command,
-        +reads: |it| it.up_to(3, crate::number::integer(it.word(2)?)?);
+        roles: &[MayGrow],
+        events: Some(|it| it.if_counted('l', "lrem")),
+        effects: Some(Rule::Command),
+        reads: Some(|it| it.up_to(3, crate::number::integer(it.word(2)?)?));
     "ltrim", 4, Write(edit::ltrim), [Write], "1.0.0", "O(N) for N elements removed",
         "Keep only the list elements from index start to stop, inclusive.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("start"), integer("stop")],
-        +events: |it| it.when(it.existed(), 'l', "ltrim"),
-        +effects: Rule::Command,
-        +reads: |it| it.survivors();
+        events: Some(|it| it.when(it.existed(), 'l', "ltrim")),
+        effects: Some(Rule::Command),
+        reads: Some(|it| it.survivors());
 };

@@ -18,7 +18,6 @@ pub mod bitmap;
 pub mod blocking;
 mod call_keys;
 pub mod declare;
-#[doc(hidden)]
 pub mod documents;
 pub mod dump;
 pub mod expiry;
@@ -26,9 +25,7 @@ pub mod geo;
 pub mod hash;
 mod hash_expiry;
 pub mod hyperloglog;
-#[doc(hidden)]
 pub mod import;
-#[doc(hidden)]
 pub mod journal;
 mod json;
 pub mod keys;
@@ -44,7 +41,6 @@ pub mod server;
 pub mod set;
 pub mod set_algebra;
 pub mod sort;
-#[doc(hidden)]
 pub mod spanning;
 pub mod stream;
 pub mod string;
@@ -55,8 +51,6 @@ pub mod zset_algebra;
 use bytes::Bytes;
 use neokv_resp::Reply;
 
-#[doc(hidden)]
-pub use self::declare::CommandSpec;
 pub use self::declare::{Command, Handler};
 pub use crate::error::CommandError;
 

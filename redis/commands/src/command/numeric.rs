@@ -6,42 +6,40 @@
 
 use neokv_resp::Reply;
 
-use super::declare::specs;
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::commands;
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::float::LongDouble;
 use crate::keyspace::{Blob, Tx};
 use crate::number;
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { String;
+pub(crate) const COMMANDS: &[Command] = commands! { String;
     "incr", 2, Write(incr), [Write DenyOom Fast], "1.0.0", "O(1)",
         "Add 1 to a counter; a missing key counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY],
-        +events: |it| it.always('$', "incrby");
+        events: Some(|it| it.always('$', "incrby"));
     "decr", 2, Write(decr), [Write DenyOom Fast], "1.0.0", "O(1)",
         "Subtract 1 from a counter; a missing key counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY],
-        +events: |it| it.always('$', "incrby");
+        events: Some(|it| it.always('$', "incrby"));
     "incrby", 3, Write(incrby), [Write DenyOom Fast], "1.0.0", "O(1)",
         "Add a signed integer to a counter; a missing key counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, integer("increment")],
-        +events: |it| it.always('$', "incrby");
+        events: Some(|it| it.always('$', "incrby"));
     "decrby", 3, Write(decrby), [Write DenyOom Fast], "1.0.0", "O(1)",
         "Subtract a signed integer from a counter; a missing key counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, integer("decrement")],
-        +events: |it| it.always('$', "incrby");
+        events: Some(|it| it.always('$', "incrby"));
     "incrbyfloat", 3, Write(incrbyfloat), [Write DenyOom Fast], "2.6.0", "O(1)",
         "Add a decimal number to a counter; a missing key counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, double("increment")],
-        +events: |it| it.always('$', "incrbyfloat");
+        events: Some(|it| it.always('$', "incrbyfloat"));
 };
 
 fn incr(tx: &mut Tx<'_>, args: &Args) -> CommandResult {

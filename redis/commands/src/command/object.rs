@@ -13,8 +13,8 @@ use neokv_encoding::side;
 use neokv_engine::{Direction, KeyRange};
 use neokv_resp::Reply;
 
-use super::declare::specs;
-use super::{Args, CommandResult, CommandSpec, Handler, args};
+use super::declare::commands;
+use super::{Args, Command, CommandResult, Handler, args};
 use crate::error::CommandError;
 use crate::keyspace::{TypeOps, View};
 use crate::number;
@@ -30,14 +30,14 @@ const NO_IDLE_TIME: &str = "ERR idle time is not tracked";
 
 const NO_SERVER: &str = "ERR MEMORY DOCTOR needs a server";
 
-const OBJECT: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
+const OBJECT: &[Command] = commands! { Generic, level: APPLICATIONS;
     "object|encoding", 3, Read(encoding, Budgeted), [ReadOnly], "2.2.3", "O(1)",
         "Name the encoding that Redis would choose for a value like this one.",
         keys: &[at(2, &[Ro])],
         arguments: &[KEY],
         tips: VARIES,
         help: &["ENCODING <key>", "    Name the encoding that Redis would choose for the value."],
-        +reads: |it| it.any();
+        reads: Some(|it| it.any());
     "object|freq", 3, Read(freq, Latest), [ReadOnly], "4.0.0", "O(1)",
         "Fail for a key that exists: accesses are not counted.",
         keys: &[at(2, &[Ro])],
@@ -61,7 +61,7 @@ const OBJECT: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
         scope: Some(Slot(|_| None));
 };
 
-const MEMORY: &[CommandSpec] = specs! { Server, level: APPLICATIONS;
+const MEMORY: &[Command] = commands! { Server, level: APPLICATIONS;
     "memory|usage", -3, Read(usage, Budgeted), [ReadOnly], "4.0.0", "O(N) for N sampled rows",
         "Estimate the bytes of a key's rows, before compression.",
         keys: &[at(2, &[Ro])],
@@ -70,22 +70,20 @@ const MEMORY: &[CommandSpec] = specs! { Server, level: APPLICATIONS;
             "USAGE <key> [SAMPLES <count>]",
             "    Estimate the stored bytes of a key from <count> rows: 5 by default, all if 0.",
         ],
-        +reads: |it| it.any();
+        reads: Some(|it| it.any());
     "memory|doctor", 2, Handler::Session(|_, _| Err(CommandError::custom(NO_SERVER))), [], "4.0.0",
         "O(1)",
         "Describe this node's use of memory in words, with advice on any problem.",
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         help: &["DOCTOR", "    Describe this node's use of memory, and any problem with it."],
-        +roles: &[DiagnosesMemory];
+        roles: &[DiagnosesMemory];
     "memory|help", 2, Read(memory_help, Latest), [Loading Stale], "4.0.0", "O(1)",
         "List the subcommands of MEMORY.",
         scope: Some(Slot(|_| None));
 };
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
     "object", -2, Container, [], "2.2.3", "Depends on which subcommand is run",
         "Describe a value in the terms of Redis's objects.",
         subcommands: OBJECT;
@@ -201,7 +199,7 @@ fn memory_help(_: &View<'_>, _: &Args) -> CommandResult {
     Ok(help("MEMORY", MEMORY))
 }
 
-pub(super) fn help(container: &str, subcommands: &[CommandSpec]) -> Reply {
+pub(super) fn help(container: &str, subcommands: &[Command]) -> Reply {
     let title = Reply::simple(format!("{container} <subcommand> [<arg> ...], with one of:"));
     let lines = subcommands.iter().flat_map(|it| it.help).chain(&["HELP", "    Show this list."]);
     Reply::Array(std::iter::once(title).chain(lines.map(|line| Reply::simple(*line))).collect())

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use neokv_encoding::key::UserKey;
 use neokv_resp::Reply;
 
-use super::declare::{Events, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{Events, commands};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::Tx;
 use crate::namespace::{in_database, parse_database};
@@ -17,23 +17,21 @@ use crate::namespace::{in_database, parse_database};
 const COST: &str = "O(N) for a value of N elements or chunks";
 const SAME_KEY: &str = "ERR source and destination objects are the same";
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
     "rename", 3, Write(rename), [Write], "1.0.0", COST,
         "Give a key another name, replacing whatever has that name.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Ow, Update])],
         arguments: &[KEY, key("newkey", 1)],
-        +roles: &[MayGrow],
-        +events: |it| transfer_events(it, Some("rename_from"), "rename_to");
+        roles: &[MayGrow],
+        events: Some(|it| transfer_events(it, Some("rename_from"), "rename_to"));
     "renamenx", 3, Write(renamenx), [Write Fast], "1.0.0", COST,
         "Give a key another name, unless that name is taken.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Ow, Insert])],
         arguments: &[KEY, key("newkey", 1)],
         history: &[("3.2.0", "Answers 0 if both names are equal.")],
-        +roles: &[MayGrow],
-        +events: |it| transfer_events(it, Some("rename_from"), "rename_to");
+        roles: &[MayGrow],
+        events: Some(|it| transfer_events(it, Some("rename_from"), "rename_to"));
     "copy", -3, Write(copy), [Write DenyOom], "6.2.0", COST,
         "Duplicate a value and its expiry under another name or in another database.",
         keys: &[one(&[Ro, Access]), at(2, &[Ow, Update])],
@@ -44,14 +42,14 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
             integer("destination-db").after("DB").optional(),
             token("REPLACE").optional(),
         ],
-        +events: |it| transfer_events(it, None, "copy_to");
+        events: Some(|it| transfer_events(it, None, "copy_to"));
     "move", 3, Write(move_key), [Write Fast], "1.0.0", COST,
         "Transfer a key to a database that has no key of this name.",
         keys: &[one(&[Rw, Access, Update])],
         database: Some(|_| Some(2)),
         arguments: &[KEY, integer("db")],
-        +events: |it| transfer_events(it, Some("move_from"), "move_to"),
-        +roles: &[MayGrow, NotInCluster];
+        events: Some(|it| transfer_events(it, Some("move_from"), "move_to")),
+        roles: &[MayGrow, NotInCluster];
 };
 
 fn rename(tx: &mut Tx<'_>, args: &Args) -> CommandResult {

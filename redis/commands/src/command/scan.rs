@@ -16,17 +16,15 @@ use neokv_engine::KeyRange;
 use neokv_resp::Reply;
 
 use self::page::{ScanOptions, page_reply, parse_cursor};
-use super::declare::{Role, Scope, specs};
-use super::{Args, Command, CommandResult, CommandSpec, args};
+use super::declare::{Role, Scope, commands};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::View;
 use crate::keyspace::cursor_table::{CursorForm, CursorMeaning, Order, Owner};
 use crate::keyspace::glob::Pattern;
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic;
     "scan", -2, Read(scan, Blocking), [ReadOnly], "2.8.0",
         "O(1) per page for a fixed COUNT, as long as the cursor is cached",
         "Return the next page of key names, in slot order, starting at a cursor.",
@@ -38,7 +36,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         ],
         history: &[("6.0.0", "Can filter by `TYPE`.")],
         tips: &["nondeterministic_output", "request_policy:special"],
-        +roles: &[ScansSlots];
+        roles: &[ScansSlots];
     "keys", 2, Read(keys, Blocking), [ReadOnly], "1.0.0",
         "O(N) for N keys in the namespace, matching or not",
         "List all key names that match a glob pattern, in a single reply.",
@@ -46,7 +44,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         arguments: &[pattern("pattern")],
         tips: &["request_policy:all_shards", "nondeterministic_output_order"],
         categories: &["@dangerous"],
-        +roles: &[ListsKeys];
+        roles: &[ListsKeys];
 };
 
 /// The slot that SCAN goes on with.
@@ -56,12 +54,9 @@ fn cursor_slot(args: &Args, level: u32) -> Option<u16> {
 }
 
 /// The slot of a command with [`Scope::Slot`]. That of SCAN depends on the format level.
-#[doc(hidden)]
 pub fn routed_slot(command: &Command, args: &Args, level: u32) -> Option<u16> {
     match command.scope() {
-        Scope::Slot(_) if super::table::spec(command).is(Role::ScansSlots) => {
-            cursor_slot(args, level)
-        }
+        Scope::Slot(_) if command.is(Role::ScansSlots) => cursor_slot(args, level),
         Scope::Slot(slot) => slot(args),
         _ => None,
     }

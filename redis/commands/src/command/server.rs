@@ -14,8 +14,8 @@ use neokv_encoding::level::APPLICATIONS;
 use neokv_resp::Reply;
 
 use super::declare::argument::words::{one_of, token};
-use super::declare::{Argument, Change, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{Argument, Change, commands};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
 use crate::namespace::{DATABASES, in_database};
@@ -26,10 +26,8 @@ const FLUSH_MODE: Argument =
     one_of("async", &[token("ASYNC").since("4.0.0"), token("SYNC").since("6.2.0")]).optional();
 const FLUSH_MODES_ADDED: &[Change] = &[("4.0.0", "Takes `ASYNC`."), ("6.2.0", "Takes `SYNC`.")];
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
+pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "dbsize", 1, Read(dbsize, Budgeted), [ReadOnly Fast], "1.0.0", "O(1)",
         "Count the selected database's keys, including expired ones not yet cleaned up.",
         scope: Some(EveryRegion(sum)),
@@ -49,7 +47,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
         history: FLUSH_MODES_ADDED,
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         categories: &["@dangerous", "@keyspace"],
-        +roles: &[AllDatabases];
+        roles: &[AllDatabases];
 };
 
 /// DBSIZE of one Region.

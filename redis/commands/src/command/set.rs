@@ -24,33 +24,31 @@ use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 use neokv_resp::{Bulks, Reply, Shape};
 
-use super::declare::{Events, specs};
+use super::declare::{Events, commands};
 use super::hash::remove_parts;
 use super::scan::page;
 use super::zset::index::Scanned;
-use super::{Args, CommandResult, CommandSpec};
+use super::{Args, Command, CommandResult};
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, Tx, View, sample};
 use crate::number;
 
-crate::released_table!();
-
 /// The commands on one set, and SMOVE.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
+pub(crate) const COMMANDS: &[Command] = commands! { Set;
     "sadd", -3, Write(sadd), [Write DenyOom Fast], "1.0.0", "O(1) per member",
         "Insert members into a set; returns the number of new members.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("member").multiple()],
         history: &[("2.4.0", "Accepts multiple members.")],
-        +events: |it| it.if_counted('s', "sadd"),
-        +reads: |it| it.named(2, 1);
+        events: Some(|it| it.if_counted('s', "sadd")),
+        reads: Some(|it| it.named(2, 1));
     "srem", -3, Write(srem), [Write Fast], "1.0.0", "O(N) for N members given",
         "Delete the given members from a set; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("member").multiple()],
         history: &[("2.4.0", "Accepts multiple members.")],
-        +events: |it| it.if_counted('s', "srem"),
-        +reads: |it| it.named(2, 1);
+        events: Some(|it| it.if_counted('s', "srem")),
+        reads: Some(|it| it.named(2, 1));
     "spop", -2, Write(spop), [Write Fast], "1.0.0",
         "O(log N) per member returned from a set of N members",
         "Pop one random member, or up to count members, from a set.",
@@ -59,26 +57,26 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
         arguments: &[KEY, integer("count").optional().since("3.2.0")],
         history: &[("3.2.0", "Takes a `count`.")],
         tips: &["nondeterministic_output"],
-        +events: |it| it.each_changed('s', "spop"),
-        +reads: |it| it.any();
+        events: Some(|it| it.each_changed('s', "spop")),
+        reads: Some(|it| it.any());
     "smove", 4, Write(smove), [Write Fast], "1.0.0", "O(1)",
         "Atomically move a member between two sets.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         arguments: &[key("source", 0), key("destination", 1), string("member")],
-        +roles: &[MayGrow],
-        +events: smove_events,
-        +reads: |it| it.named(3, 1);
+        roles: &[MayGrow],
+        events: Some(smove_events),
+        reads: Some(|it| it.named(3, 1));
     "sismember", 3, Read(sismember, Snapshot), [ReadOnly Fast], "1.0.0", "O(1)",
         "Check whether a value is a member of a set: 1 if it is, 0 if not.",
         keys: &[one(&[Ro])],
         arguments: &[KEY, string("member")],
-        +reads: |it| it.named(2, 1);
+        reads: Some(|it| it.named(2, 1));
     "smismember", -3, Read(smismember, Budgeted), [ReadOnly Fast], "6.2.0",
         "O(N) for N members given",
         "Check whether each value is a member of a set; returns 1 or 0 for each.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("member").multiple()],
-        +reads: |it| it.named(2, 1);
+        reads: Some(|it| it.named(2, 1));
     "scard", 2, Read(scard, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Report how many members a set holds.",
         keys: &[one(&[Ro])],

@@ -31,23 +31,21 @@ use neokv_engine::Direction;
 use neokv_resp::Reply;
 use neokv_resp::parse_integer;
 
-use super::declare::specs;
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::commands;
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, ReplyLimit, Subkeys, Tx, View};
 use crate::number;
 
-crate::released_table!();
-
 /// The commands that combine sets.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
+pub(crate) const COMMANDS: &[Command] = commands! { Set;
     "sinter", -2, Read(sinter, Budgeted), [ReadOnly], "1.0.0",
         "O(N*M) at most, for M sets of which the smallest has N members",
         "List the members common to all the given sets.",
         keys: &[all(&[Ro, Access])],
         arguments: &[KEYS],
         tips: &["nondeterministic_output_order"],
-        +reads: |it| it.intersection();
+        reads: Some(|it| it.intersection());
     "sunion", -2, Read(sunion, Budgeted), [ReadOnly], "1.0.0",
         "O(N) for N members across all input sets",
         "List the distinct members found in any of the given sets.",
@@ -60,7 +58,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
         keys: &[all(&[Ro, Access])],
         arguments: &[KEYS],
         tips: &["nondeterministic_output_order"],
-        +reads: |it| it.difference();
+        reads: Some(|it| it.difference());
     "sintercard", -3, Read(sintercard, Budgeted), [ReadOnly], "7.0.0",
         "O(N*M) at most, for M sets of which the smallest has N members",
         "Count the members common to all the given sets, stopping at LIMIT.",
@@ -68,27 +66,27 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
         arguments: &[
             integer("numkeys"), key("key", 0).multiple(), integer("limit").after("LIMIT").optional()
         ],
-        +reads: |it| it.intersection();
+        reads: Some(|it| it.intersection());
     "sinterstore", -3, Write(sinterstore), [Write DenyOom], "1.0.0",
         "O(N*M) at most, for M sets of which the smallest has N members",
         "Store the result of SINTER in the destination key; returns its size.",
         keys: &[one(&[Rw, Update]), from(2, &[Ro, Access])],
         arguments: &[key("destination", 0), key("key", 1).multiple()],
-        +events: |it| it.each_stored('s', "sinterstore"),
-        +reads: |it| it.intersection();
+        events: Some(|it| it.each_stored('s', "sinterstore")),
+        reads: Some(|it| it.intersection());
     "sunionstore", -3, Write(sunionstore), [Write DenyOom], "1.0.0",
         "O(N) for N members across all input sets",
         "Store the result of SUNION in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), from(2, &[Ro, Access])],
         arguments: &[key("destination", 0), key("key", 1).multiple()],
-        +events: |it| it.each_stored('s', "sunionstore");
+        events: Some(|it| it.each_stored('s', "sunionstore"));
     "sdiffstore", -3, Write(sdiffstore), [Write DenyOom], "1.0.0",
         "O(N) for N members across all input sets",
         "Store the result of SDIFF in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), from(2, &[Ro, Access])],
         arguments: &[key("destination", 0), key("key", 1).multiple()],
-        +events: |it| it.each_stored('s', "sdiffstore"),
-        +reads: |it| it.difference();
+        events: Some(|it| it.each_stored('s', "sdiffstore")),
+        reads: Some(|it| it.difference());
 };
 
 /// Members per page where the whole result need not be in memory at once.

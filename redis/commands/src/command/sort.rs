@@ -22,8 +22,8 @@ use neokv_resp::Reply;
 
 use self::pattern::{Pattern, before_zero};
 use super::declare::argument::words as grammar;
-use super::declare::{Argument, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{Argument, commands};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, ReplyLimit, ScoreSpan, Tx, View};
 use crate::number;
@@ -44,10 +44,8 @@ const ORDER: Argument =
     grammar::one_of("order", &[grammar::token("ASC"), grammar::token("DESC")]).optional();
 const ALPHA: Argument = grammar::named_token("sorting", "ALPHA").optional();
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
     "sort", -2, Write(sort), [Write DenyOom], "1.0.0", COST,
         "Order a collection by its elements or by other keys, and return or store the result.",
         answers: Stored,
@@ -60,14 +58,14 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
             KEY, BY, LIMIT, GET, ORDER, ALPHA, key("destination", 2).after("STORE").optional(),
         ],
         categories: CATEGORIES,
-        +events: |it| it.each_stored('l', "sortstore"),
-        +unnamed_keys: pattern_denial;
+        events: Some(|it| it.each_stored('l', "sortstore")),
+        unnamed_keys: Some(pattern_denial);
     "sort_ro", -2, Read(sort_ro, Blocking), [ReadOnly], "7.0.0", COST,
         "Order a collection like SORT, without STORE and without a log entry.",
         keys: &[one(&[Ro, Access]), unknown(&[Ro, Access]).note(PATTERN_KEYS)],
         arguments: &[KEY, BY, LIMIT, GET, ORDER, ALPHA],
         categories: CATEGORIES,
-        +unnamed_keys: pattern_denial;
+        unnamed_keys: Some(pattern_denial);
 };
 
 /// The options of a call.

@@ -15,42 +15,42 @@ use neokv_encoding::spanning::{
 };
 use neokv_resp::Reply;
 
-use super::declare::{Role, specs};
-use super::{Args, Command, CommandResult, CommandSpec, table};
+use super::declare::{Role, commands};
+use super::{Args, Command, CommandResult};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, journal};
 use crate::number;
 
 /// Their scope keeps them from a Region that is frozen, or has changed since they were proposed.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server, level: SPANNING;
+pub(crate) const COMMANDS: &[Command] = commands! { Server, level: SPANNING;
     "txnbegin", -2, Write(apply), [Write Fast], "7.2.0", "O(N) for N keys",
         "Write a pending record, and lock all of these keys or none.",
         scope: Some(Slot(|_| None)),
-        +roles: &[Coordinates];
+        roles: &[Coordinates];
     "txnlock", -3, Write(apply), [Write Fast], "7.2.0", "O(N) for N keys",
         "Lock all of these keys or none.",
         scope: Some(Slot(|_| None)),
-        +roles: &[Coordinates];
+        roles: &[Coordinates];
     "txncommit", 6, Write(apply), [Write Fast], "7.2.0", "O(N) for N rows",
         "Store the writes in a pending record, and resolve the keys of its Region.",
         scope: Some(Slot(|_| None)),
-        +roles: &[Coordinates];
+        roles: &[Coordinates];
     "txnresolve", 4, Write(apply), [Write Fast], "7.2.0", "O(N) for N rows",
         "Replace the locks of a committed transaction by its writes.",
         scope: Some(Slot(|_| None)),
-        +roles: &[Coordinates];
+        roles: &[Coordinates];
     "txnforget", 2, Write(apply), [Write Fast], "7.2.0", "O(1)",
         "Delete a record whose keys are all resolved.",
         scope: Some(Slot(|_| None)),
-        +roles: &[Coordinates];
+        roles: &[Coordinates];
     "txnabort", 2, Write(apply), [Write Fast], "7.2.0", "O(1)",
         "Delete a pending record, or return a committed one.",
         scope: Some(Slot(|_| None)),
-        +roles: &[Coordinates];
+        roles: &[Coordinates];
     "txnrelease", -3, Write(apply), [Write Fast], "7.2.0", "O(N) for N keys",
         "Delete the locks of a transaction that cannot commit.",
         scope: Some(Slot(|_| None)),
-        +roles: &[Coordinates];
+        roles: &[Coordinates];
 };
 
 /// What a Region does for a transaction. Keys are given by their rows in `metadata`.
@@ -89,10 +89,9 @@ pub struct Journaled {
 
 impl Command {
     /// Whether it is a [`Step`].
-    #[doc(hidden)]
     #[inline]
     pub fn is_step(&self) -> bool {
-        self.scope.is_some() && table::spec(self).is(Role::Coordinates)
+        self.scope.is_some() && self.is(Role::Coordinates)
     }
 }
 

@@ -37,13 +37,11 @@ use neokv_encoding::level;
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
-#[doc(hidden)]
 pub use self::read::single_xread;
-#[doc(hidden)]
 pub use self::read::{Awaited, awaited, until_claimable};
 use super::declare::words::{block, integer, named_token, one_of, string, token};
-use super::declare::{Argument, specs, words};
-use super::{Args, CommandResult, CommandSpec, args, table};
+use super::declare::{Argument, commands, words};
+use super::{Args, Command, CommandResult, args, table};
 use crate::error::CommandError;
 use crate::keyspace::View;
 
@@ -65,10 +63,8 @@ const BLOCK: Argument = integer("milliseconds").after("BLOCK").optional();
 const STREAMS: Argument =
     block("streams", &[words::KEYS, string("id").multiple()]).after("STREAMS");
 
-crate::released_table!();
-
 /// The stream commands.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Stream, level: APPLICATIONS;
     "xadd", -5, Write(write::xadd), [Write DenyOom Fast], "5.0.0",
         "O(1) to append, plus O(N) for N entries trimmed",
         "Append an entry to a stream, optionally trimming it; returns the entry's id.",
@@ -85,8 +81,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             ("8.2.0", "Accepts `KEEPREF`, `DELREF` and `ACKED`."),
         ],
         tips: &["nondeterministic_output"],
-        +events: write::xadd_events,
-        +reads: reads::trimmed;
+        events: Some(write::xadd_events),
+        reads: Some(reads::trimmed);
     "xtrim", -4, Write(write::xtrim), [Write], "5.0.0", "O(N) for N entries trimmed",
         "Remove a stream's oldest entries, down to a length or up to an id.",
         keys: &[one(&[Rw, Delete])],
@@ -96,28 +92,28 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             ("8.2.0", "Accepts `KEEPREF`, `DELREF` and `ACKED`."),
         ],
         tips: &["nondeterministic_output"],
-        +events: |it| it.if_counted('t', "xtrim"),
-        +reads: reads::trimmed;
+        events: Some(|it| it.if_counted('t', "xtrim")),
+        reads: Some(reads::trimmed);
     "xdel", -3, Write(delete::xdel), [Write Fast], "5.0.0", "O(1) per id",
         "Delete stream entries by id; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("id").multiple()],
-        +events: |it| it.if_counted('t', "xdel"),
-        +reads: reads::named;
+        events: Some(|it| it.if_counted('t', "xdel")),
+        reads: Some(reads::named);
     "xdelex", -5, Write(delete::xdelex), [Write Fast], "8.2.0", "O(1) per id and group",
         "Delete stream entries by id, with a policy for the groups that still need them.",
         level: level::REDIS_8,
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, POLICY, IDS],
-        +events: |it| it.when(it.has_shrunk(), 't', "xdel"),
-        +reads: reads::named;
+        events: Some(|it| it.when(it.has_shrunk(), 't', "xdel")),
+        reads: Some(reads::named);
     "xackdel", -6, Write(delete::xackdel), [Write Fast], "8.2.0", "O(1) per id and group",
         "Acknowledge a group's pending entries, and delete them as XDELEX does.",
         level: level::REDIS_8,
         keys: &[one(&[Rw, Update, Delete])],
         arguments: &[KEY, string("group"), POLICY, IDS],
-        +events: |it| it.when(it.has_shrunk(), 't', "xdel"),
-        +reads: |it| reads::named(it).and(reads::named_pending(it));
+        events: Some(|it| it.when(it.has_shrunk(), 't', "xdel")),
+        reads: Some(|it| reads::named(it).and(reads::named_pending(it)));
     "xsetid", -3, Write(write::xsetid), [Write DenyOom Fast], "5.0.0", "O(1)",
         "Overwrite a stream's last id and, optionally, its counters.",
         keys: &[one(&[Rw, Update])],
@@ -127,8 +123,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             string("max_deleted_entry_id").after("MAXDELETEDID").optional().since("7.0.0")
         ],
         history: &[("7.0.0", "Accepts `ENTRIESADDED` and `MAXDELETEDID`.")],
-        +events: |it| it.always('t', "xsetid"),
-        +reads: reads::summary;
+        events: Some(|it| it.always('t', "xsetid")),
+        reads: Some(reads::summary);
     "xlen", 2, Read(read::xlen, Latest), [ReadOnly Fast], "5.0.0", "O(1)",
         "Count the entries that a stream holds.",
         keys: &[one(&[Ro])],
@@ -138,14 +134,14 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("start"), string("end"), COUNT],
         history: &[("6.2.0", "A leading `(` excludes a bound.")],
-        +reads: |it| reads::range(it, Direction::Forward);
+        reads: Some(|it| reads::range(it, Direction::Forward));
     "xrevrange", -4, Read(read::xrevrange, Budgeted), [ReadOnly], "5.0.0",
         "O(N) for N entries returned",
         "Read the stream entries between two ids, newest first.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("end"), string("start"), COUNT],
         history: &[("6.2.0", "A leading `(` excludes a bound.")],
-        +reads: |it| reads::range(it, Direction::Reverse);
+        reads: Some(|it| reads::range(it, Direction::Reverse));
     "xread", -4, Read(read::xread, Budgeted), [ReadOnly Blocking], "5.0.0",
         "O(N) for N entries returned",
         "Read the entries after given ids from several streams, optionally waiting for some.",
@@ -153,8 +149,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         keys: &[streams(1, &[Ro, Access])],
         arguments: &[COUNT, BLOCK, STREAMS],
         history: &[("7.4.0", "The id `+` asks for the last entry.")],
-        +roles: &[ReadsFeed],
-        +reads: reads::delivered;
+        roles: &[ReadsFeed],
+        reads: Some(reads::delivered);
     "xreadgroup", -7, Write(read::xreadgroup), [Write Blocking], "5.0.0",
         "O(M) for M entries returned; CLAIM adds O(N) for N pending entries",
         "Deliver new entries to a group's consumer, or repeat those it has not acknowledged.",
@@ -166,16 +162,16 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             COUNT, BLOCK, integer("min-idle-time").after("CLAIM").optional().since("8.4.0"),
             token("NOACK").optional(), STREAMS
         ],
-        +roles: &[MayGrow],
-        +events: |it| it.each_created('t', "xgroup-createconsumer"),
-        +has_part: read::has_reader,
-        +reads: reads::delivered;
+        roles: &[MayGrow],
+        events: Some(|it| it.each_created('t', "xgroup-createconsumer")),
+        has_part: Some(read::has_reader),
+        reads: Some(reads::delivered);
     "xack", -4, Write(pending::xack), [Write Fast], "5.0.0", "O(1) per id",
         "Acknowledge a group's pending entries; returns how many were pending.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, string("group"), string("id").multiple()],
-        +events: |_| (),
-        +reads: reads::named_pending;
+        events: Some(|_| ()),
+        reads: Some(reads::named_pending);
     "xpending", -3, Read(pending::xpending, Budgeted), [ReadOnly], "5.0.0",
         "O(N) for N pending entries examined, or N consumers in the summary",
         "Summarize or list the entries that a group has not acknowledged.",
@@ -186,7 +182,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         ]).optional()],
         history: &[("6.2.0", "Accepts `IDLE`; a leading `(` excludes a bound.")],
         tips: &["nondeterministic_output"],
-        +reads: |it| reads::group(it, Some(3));
+        reads: Some(|it| reads::group(it, Some(3)));
     "xclaim", -6, Write(pending::xclaim), [Write Fast], "5.0.0",
         "O(log N) per id, among N pending entries",
         "Transfer the given pending entries to a consumer if they have been idle long enough.",
@@ -200,10 +196,10 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             token("JUSTID").optional(), string("id").after("LASTID").optional()
         ],
         tips: &["nondeterministic_output"],
-        +roles: &[MayGrow],
-        +events: |it| it.each_created('t', "xgroup-createconsumer"),
-        +has_part: pending::has_claimant,
-        +reads: |it| reads::named(it).and(reads::named_pending(it));
+        roles: &[MayGrow],
+        events: Some(|it| it.each_created('t', "xgroup-createconsumer")),
+        has_part: Some(pending::has_claimant),
+        reads: Some(|it| reads::named(it).and(reads::named_pending(it)));
     "xautoclaim", -6, Write(pending::xautoclaim), [Write Fast], "6.2.0",
         "O(1) per pending entry examined, at most ten times COUNT",
         "Scan a group's pending entries and transfer the idle ones to a consumer.",
@@ -215,10 +211,10 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         ],
         history: &[("7.0.0", "Also returns the pending ids whose entries no longer exist.")],
         tips: &["nondeterministic_output"],
-        +roles: &[MayGrow],
-        +events: |it| it.each_created('t', "xgroup-createconsumer"),
-        +has_part: pending::has_claimant,
-        +reads: |it| reads::group(it, Some(5));
+        roles: &[MayGrow],
+        events: Some(|it| it.each_created('t', "xgroup-createconsumer")),
+        has_part: Some(pending::has_claimant),
+        reads: Some(|it| reads::group(it, Some(5)));
     "xgroup", -2, Container, [], "5.0.0", "Varies by subcommand",
         "Manage a stream's consumer groups and their members.",
         subcommands: groups::SUBCOMMANDS;

@@ -30,8 +30,8 @@ use self::compare::Comparison;
 use self::parts::{append, getrange, setrange};
 use super::args::ExpiryUnit;
 use super::declare::KeyFlag::{self, Access, Ow, Rw, Update};
-use super::declare::{Events, specs};
-use super::{Args, CommandResult, CommandSpec, args};
+use super::declare::{Events, commands};
+use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
 use crate::number;
@@ -42,10 +42,8 @@ pub const MAX_STRING: u64 = crate::keyspace::MAX_STRING;
 /// How much of a long string is read at a time to compare it.
 const COMPARE_BYTES: usize = 64 << 10;
 
-crate::released_table!();
-
 /// The commands of this file.
-pub(crate) const SPECS: &[CommandSpec] = specs! { String;
+pub(crate) const COMMANDS: &[Command] = commands! { String;
     "get", 2, Read(get, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Return the string value of a key, or nil if the key does not exist.",
         keys: &[one(&[Ro, Access])],
@@ -80,47 +78,47 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
             ("8.1.0", "Can depend on the current value with `IFEQ`, as in Valkey."),
             ("8.4.0", "Also compares with `IFNE`, `IFDEQ` and `IFDNE`."),
         ],
-        +events: |it| set_events(it, set_options(it.args).expiry.is_some()),
-        +key_flags: set_key_flags,
-        +overwrites: set_overwrites,
-        +reads: |it| it.all();
+        events: Some(|it| set_events(it, set_options(it.args).expiry.is_some())),
+        key_flags: Some(set_key_flags),
+        overwrites: Some(set_overwrites),
+        reads: Some(|it| it.all());
     "delifeq", 3, Write(delifeq), [Write Fast], "9.0.0", "O(N) for N bytes compared",
         "Delete a key only if it holds the given string.",
         level: APPLICATIONS,
         keys: &[one(&[Rm, Delete])],
         arguments: &[KEY, string("value")],
-        +events: |it| it.each_stored('g', "del"),
-        +reads: |it| it.all();
+        events: Some(|it| it.each_stored('g', "del")),
+        reads: Some(|it| it.all());
     "setnx", 3, Write(setnx), [Write DenyOom Fast], "1.0.0", "O(1)",
         "Set a key to a string value only if the key does not exist.",
         keys: &[one(&[Ow, Insert])],
         arguments: &[KEY, string("value")],
-        +events: |it| it.if_counted('$', "set");
+        events: Some(|it| it.if_counted('$', "set"));
     "setex", 4, Write(setex), [Write DenyOom], "2.0.0", "O(1)",
         "Write a string that expires after a number of seconds.",
         keys: &[one(&[Ow, Update])],
         arguments: &[KEY, integer("seconds"), string("value")],
-        +events: |it| set_events(it, true),
-        +overwrites: |_| true;
+        events: Some(|it| set_events(it, true)),
+        overwrites: Some(|_| true);
     "psetex", 4, Write(psetex), [Write DenyOom], "2.6.0", "O(1)",
         "Write a string that expires after a number of milliseconds.",
         keys: &[one(&[Ow, Update])],
         arguments: &[KEY, integer("milliseconds"), string("value")],
-        +events: |it| set_events(it, true),
-        +overwrites: |_| true;
+        events: Some(|it| set_events(it, true)),
+        overwrites: Some(|_| true);
     "getset", 3, Write(getset), [Write DenyOom Fast], "1.0.0", "O(1)",
         "Set a key to a string value and return its previous value.",
         keys: &[one(&[Rw, Access, Update])],
         answers: Stored,
         arguments: &[KEY, string("value")],
         deprecated: Some(("6.2.0", "`SET key value GET`")),
-        +events: |it| it.always('$', "set");
+        events: Some(|it| it.always('$', "set"));
     "getdel", 2, Write(getdel), [Write Fast], "6.2.0", "O(1)",
         "Atomically read a string and delete its key.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY],
-        +events: |it| it.each_stored('g', "del");
+        events: Some(|it| it.each_stored('g', "del"));
     "getex", -2, Write(getex), [Write Fast], "6.2.0", "O(1)",
         "Read a string and optionally change or clear its TTL.",
         keys: &[one(&[Rw, Access, Update]).note("Modifies the key if an expiry option is given.")],
@@ -133,9 +131,9 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
                 unix_time("unix-time-milliseconds").after("PXAT"), token("PERSIST")
             ]).optional()
         ],
-        +roles: &[MayGrow],
-        +events: getex_events,
-        +effects: Rule::Deadline;
+        roles: &[MayGrow],
+        events: Some(getex_events),
+        effects: Some(Rule::Deadline);
     "mget", -2, Read(mget, Budgeted), [ReadOnly Fast], "1.0.0", "O(N) for N keys",
         "Read several strings, with nil for each key that is missing or of another type.",
         keys: &[all(&[Ro, Access])],
@@ -146,14 +144,14 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
         keys: &[pairs(&[Ow, Update])],
         arguments: &[block("key_value", &[KEY, string("value")]).multiple()],
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
-        +events: |it| it.each_named('$', "set"),
-        +overwrites: |_| true;
+        events: Some(|it| it.each_named('$', "set")),
+        overwrites: Some(|_| true);
     "msetnx", -3, Write(msetnx), [Write DenyOom], "1.0.1", "O(N) for N keys",
         "Set multiple keys to string values, only if none of the keys exists.",
         keys: &[pairs(&[Ow, Insert])],
         arguments: &[block("key_value", &[KEY, string("value")]).multiple()],
         tips: &["request_policy:multi_shard", "response_policy:agg_min"],
-        +events: |it| it.each_named('$', "set");
+        events: Some(|it| it.each_named('$', "set"));
     "strlen", 2, Read(strlen, Latest), [ReadOnly Fast], "2.2.0", "O(1)",
         "Return a string's length in bytes; 0 if the key is missing.",
         keys: &[one(&[Ro])],
@@ -162,27 +160,27 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
         "Add bytes to the end of a string; returns the new length.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("value")],
-        +events: |it| it.always('$', "append"),
-        +effects: Rule::Command,
-        +reads: |it| it.bytes(it.key.size(), 1);
+        events: Some(|it| it.always('$', "append")),
+        effects: Some(Rule::Command),
+        reads: Some(|it| it.bytes(it.key.size(), 1));
     "getrange", 4, Read(getrange, Latest), [ReadOnly], "2.4.0", "O(N) for N bytes in the reply",
         "Read a string's bytes from offset start to end, inclusive.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("start"), integer("end")],
-        +reads: |it| it.between(2, 3);
+        reads: Some(|it| it.between(2, 3));
     "substr", 4, Read(getrange, Latest), [ReadOnly], "1.0.0", "O(N) for N bytes in the reply",
         "Deprecated alias of GETRANGE.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("start"), integer("end")],
         deprecated: Some(("2.0.0", "`GETRANGE`")),
-        +reads: |it| it.between(2, 3);
+        reads: Some(|it| it.between(2, 3));
     "setrange", 4, Write(setrange), [Write DenyOom], "2.2.0", "O(N) for N bytes written",
         "Write bytes into a string at an offset, filling any gap with zero bytes.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("offset"), string("value")],
-        +events: |it| it.each_changed('$', "setrange"),
-        +effects: Rule::Command,
-        +reads: |it| it.bytes(number::positive_count(it.word(2)?)?, it.word(3)?.len());
+        events: Some(|it| it.each_changed('$', "setrange")),
+        effects: Some(Rule::Command),
+        reads: Some(|it| it.bytes(number::positive_count(it.word(2)?)?, it.word(3)?.len()));
 };
 
 /// The key, which every command here has as its first argument.

@@ -18,46 +18,37 @@
 use std::sync::LazyLock;
 
 use super::declare::{CommandTable, NotFound};
-use super::{Args, Command, CommandResult, CommandSpec};
+use super::{Args, Command, CommandResult};
 use crate::keyspace::Tx;
 
-macro_rules! tables {
-    ($($rows:expr,)*) => {
-        const FOR_CLIENTS: &[&[CommandSpec]] = &[$($rows),*];
-
-        /// The tables of all files with data commands.
-        pub const TABLES: &[&[Command]] = &[$(crate::specs!(@commands $rows)),*];
-    };
-}
-
-tables![
-    super::keys::SPECS,
-    super::expiry::SPECS,
-    super::scan::SPECS,
-    super::server::SPECS,
-    super::string::SPECS,
-    super::string::compare::SPECS,
-    super::string::multi_set::SPECS,
-    super::numeric::SPECS,
-    super::hash::SPECS,
-    super::set::SPECS,
-    super::set_algebra::SPECS,
-    super::list::SPECS,
-    super::zset::SPECS,
-    super::bitmap::SPECS,
-    super::blocking::SPECS,
-    super::dump::SPECS,
-    super::geo::SPECS,
-    super::hyperloglog::SPECS,
-    super::lcs::SPECS,
-    super::object::SPECS,
-    super::rename::SPECS,
-    super::sort::SPECS,
-    super::stream::SPECS,
-    super::zset_algebra::SPECS,
-    super::hash_expiry::SPECS,
-    super::import::SPECS,
-    super::json::SPECS,
+const FOR_CLIENTS: &[&[Command]] = &[
+    super::keys::COMMANDS,
+    super::expiry::COMMANDS,
+    super::scan::COMMANDS,
+    super::server::COMMANDS,
+    super::string::COMMANDS,
+    super::string::compare::COMMANDS,
+    super::string::multi_set::COMMANDS,
+    super::numeric::COMMANDS,
+    super::hash::COMMANDS,
+    super::set::COMMANDS,
+    super::set_algebra::COMMANDS,
+    super::list::COMMANDS,
+    super::zset::COMMANDS,
+    super::bitmap::COMMANDS,
+    super::blocking::COMMANDS,
+    super::dump::COMMANDS,
+    super::geo::COMMANDS,
+    super::hyperloglog::COMMANDS,
+    super::lcs::COMMANDS,
+    super::object::COMMANDS,
+    super::rename::COMMANDS,
+    super::sort::COMMANDS,
+    super::stream::COMMANDS,
+    super::zset_algebra::COMMANDS,
+    super::hash_expiry::COMMANDS,
+    super::import::COMMANDS,
+    super::json::COMMANDS,
 ];
 
 /// The commands in the order of their tables, and the index over their names.
@@ -72,71 +63,19 @@ pub struct Index {
 const EMPTY: u16 = u16::MAX;
 
 /// Apply also knows the commands that only the server proposes. Clients' tables lack them.
-const INTERNAL: &[&[CommandSpec]] = &[
-    super::zset::index::SPECS,
-    super::json::splice::SPECS,
-    super::journal::SPECS,
-    super::spanning::SPECS,
+const INTERNAL: &[&[Command]] = &[
+    super::zset::index::COMMANDS,
+    super::json::splice::COMMANDS,
+    super::journal::COMMANDS,
+    super::spanning::COMMANDS,
 ];
 
-static ROWS: LazyLock<Rows> = LazyLock::new(|| Rows::new(&[FOR_CLIENTS, INTERNAL].concat()));
+static INDEX: LazyLock<Index> = LazyLock::new(|| Index::new(&[FOR_CLIENTS, INTERNAL].concat()));
 
-static INDEX: LazyLock<Index> = LazyLock::new(|| Index::of_rows(ROWS.all()));
-
-/// Rows side by side in memory, each container followed by its subcommands.
-///
-/// Released types such as `Statement` hold a `&Command`. Its address tells which row it is in.
-#[doc(hidden)]
-pub struct Rows(Vec<CommandSpec>);
-
-impl Rows {
-    /// The rows of these tables.
-    pub fn new(tables: &[&[CommandSpec]]) -> Rows {
-        let rows = tables.iter().copied().flatten();
-        Rows(
-            rows.flat_map(|row| std::iter::once(row).chain(row.children))
-                .map(CommandSpec::copy)
-                .collect(),
-        )
-    }
-
-    /// All of them, in order.
-    pub fn all(&self) -> &[CommandSpec] {
-        &self.0
-    }
-
-    /// The row that holds this very command, and not a copy of it.
-    #[inline]
-    pub fn holding(&self, command: &Command) -> Option<&CommandSpec> {
-        let offset = std::ptr::from_ref(command).addr().wrapping_sub(self.0.as_ptr().addr());
-        self.0.get(offset / size_of::<CommandSpec>())
-    }
-}
-
-/// The data commands that a client may send.
-#[doc(hidden)]
-pub fn for_clients() -> impl Iterator<Item = &'static CommandSpec> {
+/// The data commands that a client may send, each container followed by its subcommands.
+pub fn for_clients() -> impl Iterator<Item = &'static Command> {
     let is_internal = |name| INTERNAL.iter().copied().flatten().any(|row| row.name == name);
-    ROWS.all().iter().filter(move |row| !is_internal(row.name))
-}
-
-/// The row of a data command; an empty one for any other command.
-#[doc(hidden)]
-#[inline]
-pub fn spec(command: &Command) -> &'static CommandSpec {
-    ROWS.holding(command).or_else(|| row_of_copy(command)).unwrap_or(&CommandSpec::EMPTY)
-}
-
-/// A program may take its commands from the released tables, or declare its own.
-#[cold]
-fn row_of_copy(command: &Command) -> Option<&'static CommandSpec> {
-    let name = command.name.as_bytes();
-    lookup(name).map_or_else(|| CommandSpec::registered(name), |ours| ROWS.holding(ours))
-}
-
-/// The row of the data command that these words call.
-pub(crate) fn spec_of_call(args: &Args) -> Option<&'static CommandSpec> {
-    find(args).map_or_else(|_| CommandSpec::registered_call(args), |(_, it)| ROWS.holding(it))
+    all().filter(move |row| !is_internal(row.name))
 }
 
 impl Command {
@@ -149,14 +88,13 @@ impl Command {
         result: CommandResult,
     ) -> CommandResult {
         let reply = result?;
-        tx.record(spec(self).effects.unwrap_or_default(), self.name, args).map(|()| reply)
+        tx.record(self.effects.unwrap_or_default(), self.name, args).map(|()| reply)
     }
 
     /// Whether the leader must evaluate this write, and log its result.
-    #[doc(hidden)]
     #[inline]
     pub fn is_leader_only(&self, args: &Args) -> bool {
-        self.is_write() && spec(self).is_leader_only.is_some_and(|is_it| is_it(args))
+        self.is_write() && self.is_leader_only.is_some_and(|is_it| is_it(args))
     }
 }
 
@@ -204,15 +142,7 @@ impl Index {
     /// An index over these tables.
     #[must_use]
     pub fn new(tables: &[&'static [Command]]) -> Index {
-        let with_subcommands =
-            |command: &'static Command| std::iter::once(command).chain(command.subcommands);
-        Index::of(tables.iter().copied().flatten().flat_map(with_subcommands).collect())
-    }
-
-    /// An index over rows that [`Rows`] has put in order.
-    #[doc(hidden)]
-    pub fn of_rows(rows: impl IntoIterator<Item = &'static CommandSpec>) -> Index {
-        Index::of(rows.into_iter().map(|row| &row.command).collect())
+        Index::of(rows_of(tables))
     }
 
     fn subcommands(
@@ -223,7 +153,9 @@ impl Index {
         self.commands.iter().copied().enumerate().skip(position + 1).take(of.subcommands.len())
     }
 
-    fn of(commands: Vec<&'static Command>) -> Index {
+    /// An index over these commands. Each container must be followed by its subcommands.
+    pub fn of(commands: impl IntoIterator<Item = &'static Command>) -> Index {
+        let commands = Vec::from_iter(commands);
         let mut buckets = vec![EMPTY; (commands.len() * 4).next_power_of_two()];
         for (position, command) in (0u16..).zip(&commands) {
             if command.is_subcommand() {
@@ -249,6 +181,12 @@ impl Index {
         }
         None
     }
+}
+
+/// The rows of these tables, each container followed by its subcommands.
+pub fn rows_of(tables: &[&'static [Command]]) -> impl Iterator<Item = &'static Command> {
+    let rows = tables.iter().copied().flatten();
+    rows.flat_map(|command| std::iter::once(command).chain(command.subcommands))
 }
 
 /// The buckets where `name` may be, each once, the likeliest first.

@@ -18,9 +18,9 @@ use neokv_resp::Reply;
 
 use self::query::{Operation, Output, Query};
 use super::declare::argument::words::{integer, key, one_of, token};
-use super::declare::{Argument, specs};
+use super::declare::{Argument, commands};
 use super::zset::rows;
-use super::{Args, CommandResult, CommandSpec, args};
+use super::{Args, Command, CommandResult, args};
 use crate::keyspace::{Tx, View};
 
 const NUMKEYS: Argument = integer("numkeys");
@@ -36,10 +36,8 @@ const INTER_COST: &str =
 const DIFF_COST: &str =
     "O(N*K)+O(M*log(M)) for K inputs, the first with N members, and a result of M";
 
-crate::released_table!();
-
 /// The commands that combine sorted sets.
-pub(crate) const SPECS: &[CommandSpec] = specs! { SortedSet, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { SortedSet, level: APPLICATIONS;
     "zunion", -3, Read(zunion, Budgeted), [ReadOnly], "6.2.0",
         "O(N)+O(M*log(M)) for N members across all inputs and a result of M",
         "List the members found in any of the inputs, ordered by their combined scores.",
@@ -49,36 +47,36 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { SortedSet, level: APPLICATIONS
         "List the members common to all inputs, ordered by their combined scores.",
         keys: &[counted(&[Ro, Access])],
         arguments: &[NUMKEYS, KEYS, WEIGHTS, AGGREGATE, WITHSCORES],
-        +reads: |it| it.intersection();
+        reads: Some(|it| it.intersection());
     "zdiff", -3, Read(zdiff, Budgeted), [ReadOnly], "6.2.0", DIFF_COST,
         "List the members of the first input that are in none of the others.",
         keys: &[counted(&[Ro, Access])],
         arguments: &[NUMKEYS, KEYS, WITHSCORES],
-        +reads: |it| it.difference();
+        reads: Some(|it| it.difference());
     "zintercard", -3, Read(zintercard, Budgeted), [ReadOnly], "7.0.0",
         "O(N*K) at most, for K inputs of which the smallest has N members",
         "Count the members common to all inputs, stopping at LIMIT.",
         keys: &[counted(&[Ro, Access])],
         arguments: &[NUMKEYS, KEYS, integer("limit").after("LIMIT").optional()],
-        +reads: |it| it.intersection();
+        reads: Some(|it| it.intersection());
     "zunionstore", -4, Write(zunionstore), [Write DenyOom], "2.0.0",
         "O(N)+O(M log(M)) for N members across all inputs and a result of M",
         "Store the result of ZUNION in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), counted_at(2, &[Ro, Access])],
         arguments: &[DESTINATION, NUMKEYS, SOURCES, WEIGHTS, AGGREGATE],
-        +events: |it| it.each_stored('z', "zunionstore");
+        events: Some(|it| it.each_stored('z', "zunionstore"));
     "zinterstore", -4, Write(zinterstore), [Write DenyOom], "2.0.0", INTER_COST,
         "Store the result of ZINTER in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), counted_at(2, &[Ro, Access])],
         arguments: &[DESTINATION, NUMKEYS, SOURCES, WEIGHTS, AGGREGATE],
-        +events: |it| it.each_stored('z', "zinterstore"),
-        +reads: |it| it.intersection();
+        events: Some(|it| it.each_stored('z', "zinterstore")),
+        reads: Some(|it| it.intersection());
     "zdiffstore", -4, Write(zdiffstore), [Write DenyOom], "6.2.0", DIFF_COST,
         "Store the result of ZDIFF in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), counted_at(2, &[Ro, Access])],
         arguments: &[DESTINATION, NUMKEYS, SOURCES],
-        +events: |it| it.each_stored('z', "zdiffstore"),
-        +reads: |it| it.difference();
+        events: Some(|it| it.each_stored('z', "zdiffstore")),
+        reads: Some(|it| it.difference());
 };
 
 fn zunion(view: &View<'_>, args: &Args) -> CommandResult {

@@ -89,11 +89,6 @@ impl OpenKey {
         Ok(old.end)
     }
 
-    /// The same key with these public fields.
-    pub(crate) fn with(&self, key: &UserKey, meta: Header) -> OpenKey {
-        OpenKey { key: key.clone(), meta, ..self.clone() }
-    }
-
     /// Counts an element that has been removed.
     ///
     /// # Errors

@@ -97,7 +97,8 @@ impl Owner<'_> {
 
     /// The long cursor that goes on in the order of hashes, from `hash`. `slot` is 0 for
     /// collections.
-    pub fn hash_cursor(self, slot: u16, hash: u64) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn hash_cursor(self, slot: u16, hash: u64) -> u64 {
         CursorForm::Long.layout(self, Order::Hashes).cursor(slot, hash)
     }
 }
@@ -113,7 +114,6 @@ pub fn slot_cursor(slot: u16) -> u64 {
 }
 
 /// How a cursor is laid out; the module has the bits.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CursorForm {
     /// Up to 63 bits.
@@ -242,7 +242,6 @@ impl CursorTable {
     }
 
     /// An empty table that remembers this many times fewer positions.
-    #[doc(hidden)]
     pub fn divided_by(divisor: usize) -> CursorTable {
         CursorTable { generations: Mutex::new(Generations { divisor, ..Generations::default() }) }
     }
@@ -258,7 +257,6 @@ impl CursorTable {
     /// Like [`CursorTable::remember`], in any form. `None` if the cursor would be ambiguous: it
     /// already stands for another position, or it is a long one that looks like a short one. The
     /// caller then tries another position.
-    #[doc(hidden)]
     pub fn issue(
         &self,
         form: CursorForm,
@@ -286,7 +284,6 @@ impl CursorTable {
     }
 
     /// Like [`CursorTable::meaning`], in any form.
-    #[doc(hidden)]
     pub fn meaning_in(&self, form: CursorForm, owner: Owner<'_>, cursor: u64) -> CursorMeaning {
         let order = form.order(cursor);
         let hash = form.layout(owner, order).hash_in(cursor);

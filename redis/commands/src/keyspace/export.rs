@@ -143,7 +143,6 @@ impl<W: Write> Export<W> {
     }
 
     /// The same, for a file that Redis loads even if hashes have expiring fields.
-    #[doc(hidden)]
     pub fn for_redis(sink: W, databases: BTreeMap<u32, u8>) -> Export<W> {
         Export::with_writer(Writer::for_redis(sink), databases)
     }

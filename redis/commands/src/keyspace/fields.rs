@@ -19,7 +19,6 @@ use super::{OpenKey, Subkeys, Tx, View};
 use crate::error::CommandError;
 
 /// The fields that expiry has removed from the replicas of this process. Apply only adds to it.
-#[doc(hidden)]
 pub static EXPIRED_FIELDS: AtomicU64 = AtomicU64::new(0);
 
 pub(super) const INCONSISTENT: DecodeError = DecodeError::Invalid {
@@ -124,7 +123,6 @@ impl<'a> View<'a> {
 
     /// When the value of `key` next changes by itself, because it or one of its fields expires.
     /// `None` if there is no such key.
-    #[doc(hidden)]
     pub fn next_expiry(&self, key: &Bytes) -> Result<Option<u64>, CommandError> {
         let Some((_, _, deadlines)) = self.live_row(&self.user_key(key))? else { return Ok(None) };
         if !self.is_expired(deadlines.fields.first_ms) {

@@ -53,7 +53,6 @@ mod fields;
 pub mod float;
 pub mod glob;
 mod iterate;
-#[doc(hidden)]
 pub mod journal;
 mod latest;
 mod load;
@@ -74,14 +73,11 @@ mod write_batch;
 
 pub use self::collection::OpenKey;
 pub use self::cursor_table::CursorTable;
-#[doc(hidden)]
 pub use self::fields::EXPIRED_FIELDS;
 pub use self::iterate::{ScoreSpan, Scores, Subkeys};
 pub use self::latest::Latest;
 pub(crate) use self::load::Payload;
-#[doc(hidden)]
 pub use self::lookups::Lookups;
-#[doc(hidden)]
 pub use self::ranks::RankDemand;
 pub(crate) use self::ranks::RankIndex;
 pub use self::reply_limit::ReplyLimit;
@@ -94,9 +90,3 @@ pub(crate) use self::types::TypeOps;
 pub(crate) use self::view::TimeUse;
 pub use self::view::{View, ViewSource};
 pub(crate) use self::write_batch::WriteBatch;
-pub use crate::compat::keyspace::*;
-#[expect(deprecated, reason = "their released paths")]
-pub use crate::compat::{
-    collection::Collection,
-    string::{StringEntry, StringValue},
-};

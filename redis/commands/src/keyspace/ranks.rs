@@ -29,7 +29,6 @@ const MISSING: DecodeError = corrupt("a row is missing");
 const MISCOUNTED: DecodeError = corrupt("a count does not match the members");
 
 /// Learns which collections need a rank index.
-#[doc(hidden)]
 pub trait RankDemand: Sync {
     /// A query has scanned this many rows of the set under `key`, only to count them.
     fn report(&self, key: &UserKey, rows: u64);

@@ -30,8 +30,6 @@ use neokv_raftstore::SplitMix64;
 use self::by_rank::Finder;
 use self::walk::Walker;
 use super::{OpenKey, ReplyLimit, View};
-#[expect(deprecated, reason = "the released path")]
-pub use crate::compat::sample::{distinct, draw, one, repeated};
 use crate::error::CommandError;
 
 /// A subkey and its value.

@@ -184,7 +184,6 @@ impl<'a> View<'a> {
     }
 
     /// The same view, which reports the collections that need a rank index.
-    #[doc(hidden)]
     #[must_use]
     #[inline]
     pub fn reporting(self, demand: &'a dyn RankDemand) -> View<'a> {
@@ -192,7 +191,6 @@ impl<'a> View<'a> {
     }
 
     /// The same view, which counts the keys that it finds and misses.
-    #[doc(hidden)]
     #[must_use]
     #[inline]
     pub fn counting(self, lookups: &'a Lookups) -> View<'a> {

@@ -40,12 +40,10 @@ pub trait WriteBatch: Read {
     /// Stores a row.
     fn put(&mut self, family: Family, key: &[u8], value: Vec<u8>);
     /// Stores the row of an element that was packed until now. To the journal that is no change.
-    #[doc(hidden)]
     fn put_moved(&mut self, family: Family, key: &[u8], value: Vec<u8>) {
         self.put(family, key, value);
     }
     /// Notes that an element of a packed collection is stored or removed. Only the journal listens.
-    #[doc(hidden)]
     fn note_packed(&mut self, _prefix: &[u8], _subkey: &[u8]) {}
     /// Removes a row.
     fn delete(&mut self, family: Family, key: &[u8]);
@@ -53,7 +51,6 @@ pub trait WriteBatch: Read {
     /// do not see it.
     fn delete_range(&mut self, family: Family, start: &[u8], end: &[u8]);
     /// See [`Batch::discard`].
-    #[doc(hidden)]
     fn discard(&mut self, _family: Family, _range: KeyRange) {}
     /// Marks the point to which [`WriteBatch::rollback`] returns; an earlier one is forgotten.
     fn savepoint(&mut self);
@@ -65,30 +62,22 @@ pub trait WriteBatch: Read {
     fn note_change(&mut self, _key: &UserKey) {}
     /// Notes a change of a key that breaks no WATCH: its consumer groups change, or it is removed
     /// after it has expired. Only evaluation listens.
-    #[doc(hidden)]
     fn note_signal(&mut self, _key: &UserKey) {}
     /// Notes a change that may end the wait of a key's waiters. Only evaluation listens.
-    #[doc(hidden)]
     fn note_wakeup(&mut self, _key: &UserKey) {}
     /// Counts hash fields that are removed or replaced because their time has come.
-    #[doc(hidden)]
     fn note_expired_fields(&mut self, _count: u64) {}
     /// Notes that the command's limit may change which rows it writes. Only evaluation listens.
-    #[doc(hidden)]
     fn note_limited(&self) {}
     /// Turns the rows since the last call into effects. Only the journal listens.
-    #[doc(hidden)]
     fn record(&mut self, _command: &Written<'_>) -> Result<(), CommandError> {
         Ok(())
     }
     /// Notes that the keys of a stored namespace are deleted as a range.
-    #[doc(hidden)]
     fn record_flush(&mut self, _namespace: u32) {}
     /// Makes one unit of the effects of the entry's last commands.
-    #[doc(hidden)]
     fn record_unit(&mut self, _commands: usize) {}
     /// Records these effects in place of the command's own, and nothing more before `clock`.
-    #[doc(hidden)]
     fn record_spanning(&mut self, _clock: u64, _effects: &[Effect]) {}
     /// The batch as something to read from.
     fn as_read(&self) -> &dyn Read;

@@ -12,10 +12,10 @@ use neokv_encoding::metadata::PackLimit;
 use neokv_encoding::proto::write_command::Kind;
 use neokv_encoding::proto::{RedisWriteRequest, WriteCommand};
 use neokv_raftstore::ApplyError;
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint};
+use prost::encoding::{DecodeContext, decode_key, decode_varint};
 use prost::{DecodeError, Message};
 
-use super::request::{REQUEST_PACKED_BYTES, limit_at};
+use super::request::limit_at;
 use crate::command::declare::Role;
 use crate::command::{Command, table};
 
@@ -30,8 +30,6 @@ const CLIENT_ARG: u8 = 1 << 3 | 2;
 pub(super) struct Decoded {
     /// All fields but the commands.
     pub(super) head: RedisWriteRequest,
-    /// The field that the released type of `head` lacks.
-    packed_bytes: u64,
     pub(super) commands: Vec<Item>,
     words: Vec<Bytes>,
 }
@@ -60,13 +58,13 @@ impl Decoded {
 
     /// How large its commands let a packed collection grow.
     pub(super) fn pack_limit(&self) -> PackLimit {
-        limit_at(self.head.level, PackLimit::new(self.packed_bytes))
+        limit_at(self.head.level, PackLimit::new(self.head.packed_bytes.into()))
     }
 
     /// Whether the entry leaves its Region's clock as it is.
     pub(super) fn keeps_clock(&self) -> bool {
         let [Item::Client { found: Some(command), .. }] = self.commands[..] else { return false };
-        command.is_alone() && table::spec(command).is(Role::KeepsClock)
+        command.is_alone() && command.is(Role::KeepsClock)
     }
 
     /// The words of an [`Item::Client`].
@@ -90,10 +88,6 @@ impl Decoded {
             }
             self.words.truncate(first);
             let (number, wire_type) = decode_key(&mut rest)?;
-            if (number, wire_type) == (REQUEST_PACKED_BYTES, WireType::Varint) {
-                self.packed_bytes = decode_varint(&mut rest)?;
-                continue;
-            }
             self.head.merge_field(number, wire_type, &mut rest, DecodeContext::default())?;
             match self.head.commands.pop() {
                 Some(WriteCommand { namespace, kind: Some(Kind::Client(client)) }) => {

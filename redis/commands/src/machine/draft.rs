@@ -103,7 +103,6 @@ impl<'e> Draft<'e> {
     }
 
     /// The same, behind entries in flight that write these rows.
-    #[doc(hidden)]
     pub fn after(
         cx: &'e EvaluationContext,
         earlier: Unapplied,
@@ -138,14 +137,12 @@ impl<'e> Draft<'e> {
     }
 
     /// The same draft, whose reads report the sorted sets that need a rank index.
-    #[doc(hidden)]
     #[must_use]
     pub fn reporting(self, demand: &'e dyn RankDemand) -> Draft<'e> {
         Draft { rank_demand: Some(demand), ..self }
     }
 
     /// The same draft, whose entry keeps collections packed up to this limit.
-    #[doc(hidden)]
     #[must_use]
     pub fn packing(mut self, pack_limit: PackLimit) -> Draft<'e> {
         self.head.pack_limit = pack_limit;
@@ -158,32 +155,27 @@ impl<'e> Draft<'e> {
     }
 
     /// Moves the entry's time forward. Only before its first command.
-    #[doc(hidden)]
     pub fn advance_to(&mut self, now_ms: u64) {
         let stamp = &mut self.head.stamp;
         stamp.hlc = stamp.hlc.max(hlc::in_era_of(stamp.hlc, now_ms));
     }
 
     /// The latest deadline that has hidden a key from a read; 0 if none has.
-    #[doc(hidden)]
     pub fn expired_ms(&self) -> u64 {
         self.expired.load(Ordering::Relaxed)
     }
 
     /// The earliest deadline that its writes may depend on not having passed.
-    #[doc(hidden)]
     pub fn live_until_ms(&self) -> u64 {
         if self.logged.is_empty() { u64::MAX } else { self.seen_live_until_ms() }
     }
 
     /// The earliest deadline of a key that a command has found alive.
-    #[doc(hidden)]
     pub fn seen_live_until_ms(&self) -> u64 {
         self.time_use.live_until_ms.load(Ordering::Relaxed)
     }
 
     /// The keys that its reads have found and missed.
-    #[doc(hidden)]
     pub fn lookups(&self) -> &Lookups {
         &self.lookups
     }
@@ -247,7 +239,6 @@ impl<'e> Draft<'e> {
 
     /// Lets the current request log this write on top of its limit, because the client has sent it.
     /// Apply does not count the commands of a transaction either, only their rows and replies.
-    #[doc(hidden)]
     pub fn exempt_from_log(&mut self, write: &Statement) {
         let bytes = request::weight(&write.args) as u64;
         self.exempt.logged = self.exempt.logged.saturating_add(bytes);
@@ -274,7 +265,6 @@ impl<'e> Draft<'e> {
     }
 
     /// Whether the current request has written or returned too much.
-    #[doc(hidden)]
     pub fn is_over_limit(&self) -> bool {
         self.usage().above(self.exempt) > self.head.bounds.command_bytes
     }
@@ -334,11 +324,9 @@ impl<'e> Draft<'e> {
     }
 
     /// Like [`Draft::run`], with the keyspace events of the command.
-    #[doc(hidden)]
     pub fn run_with_events(&mut self, it: &Statement) -> Result<(Reply, Vec<Event>), CommandError> {
-        let spec = table::spec(it.command);
         let named = keys(it.command.keys, &it.args);
-        let before = Before::read(&self.view(it.namespace), it.command, spec, &it.args, named);
+        let before = Before::read(&self.view(it.namespace), it.command, &it.args, named);
         self.scratch.expired_fields = 0;
         let (mark, reply) = (self.mark(), self.run(it)?);
         let left =
@@ -357,7 +345,6 @@ impl<'e> Draft<'e> {
     }
 
     /// Like [`Draft::purge`], but also tells of the hashes that have lost fields.
-    #[doc(hidden)]
     pub fn purge_with_events(
         &mut self,
         namespace: u32,
@@ -405,7 +392,6 @@ impl<'e> Draft<'e> {
     /// Gives up returning to any mark after `outer`, and frees the overwritten values that only
     /// `inner` and later marks need. No limit counts those, so whatever runs many commands calls
     /// this after each.
-    #[doc(hidden)]
     pub fn release(&mut self, outer: Mark, inner: Mark) {
         self.scratch.overlay.release(outer.rows, inner.rows);
     }
@@ -416,13 +402,11 @@ impl<'e> Draft<'e> {
     }
 
     /// The keys that have changed since a mark in a way that breaks no WATCH.
-    #[doc(hidden)]
-    pub fn signals_since(&self, mark: Mark) -> &[UserKey] {
+    pub(crate) fn signals_since(&self, mark: Mark) -> &[UserKey] {
         self.scratch.signals.get(mark.signals..).unwrap_or_default()
     }
 
     /// The keys whose waiters may be served after the changes since a mark, in order.
-    #[doc(hidden)]
     pub fn wakeups_since(&self, mark: Mark) -> &[UserKey] {
         self.scratch.wakeups.get(mark.wakeups..).unwrap_or_default()
     }
@@ -433,7 +417,6 @@ impl<'e> Draft<'e> {
     }
 
     /// The payload, and the rows and clock that apply will leave, if those are known.
-    #[doc(hidden)]
     pub fn project(mut self) -> (Option<Bytes>, Option<Projection>) {
         self.end_request();
         // Near its limit a bulk removal deletes row by row, where apply, which has no limit, may
@@ -470,7 +453,6 @@ impl<'e> Draft<'e> {
     }
 
     /// The version that the next write gets.
-    #[doc(hidden)]
     pub fn next_version(&self) -> u64 {
         self.head.stamp.hlc.saturating_add(self.position())
     }

@@ -22,7 +22,6 @@ impl Draft<'_> {
     ///
     /// # Errors
     /// [`CommandError::LimitExceeded`] if there are too many. The caller must roll back then.
-    #[doc(hidden)]
     pub fn flush(&mut self, namespace: u32) -> Result<(), CommandError> {
         let view = self.view(namespace);
         view.check_all_locks(&[namespace])?;

@@ -22,7 +22,7 @@ use super::LogCommand;
 use crate::command::declare::keys::keys;
 use crate::command::declare::reads::SMALL;
 use crate::command::declare::{KeyFlag, ReadMode, ReadRule, Reads};
-use crate::command::{Args, Command, Handler, args, import, table};
+use crate::command::{Args, Command, Handler, args, import};
 use crate::error::CommandError;
 use crate::keyspace::{View, ViewSource};
 use crate::namespace::{in_database, parse_database};
@@ -178,7 +178,7 @@ impl Call {
 
     /// The index of each key among the words, and what the command does with it.
     fn keys(&self) -> impl Iterator<Item = (usize, &'static [KeyFlag])> {
-        let of_call = table::spec(self.command).key_flags.map(|flags| flags(&self.args));
+        let of_call = self.command.key_flags.map(|flags| flags(&self.args));
         let all = self.command.keys.iter().flat_map(move |spec| {
             spec.indexes(&self.args).map(move |index| (index, of_call.unwrap_or(spec.flags)))
         });
@@ -192,7 +192,7 @@ impl Call {
     /// The rule for a key with these flags. `None` if its record suffices.
     fn rule(&self, flags: &[KeyFlag]) -> Option<ReadRule> {
         let all: ReadRule = |it| it.all();
-        let declared = table::spec(self.command).reads.filter(|_| !flags.contains(&KeyFlag::Ow));
+        let declared = self.command.reads.filter(|_| !flags.contains(&KeyFlag::Ow));
         declared.or(flags.contains(&KeyFlag::Access).then_some(all))
     }
 

@@ -49,7 +49,6 @@ mod draft;
 mod evaluated;
 mod fetch;
 mod flush;
-#[doc(hidden)]
 pub mod loads;
 mod purge;
 mod ranges;
@@ -77,9 +76,7 @@ pub use self::bounds::Bounds;
 use self::call::{Call, check_write, client_of, command_of, write_command};
 use self::decoded::{Decoded, Item};
 pub use self::draft::{Draft, Mark};
-#[doc(hidden)]
 pub use self::purge::{PurgeCounts, Purged};
-#[doc(hidden)]
 pub use self::ranges::{has_committed_record, key_ranges};
 use self::request::Head;
 pub use self::request::{ExpiredKey, LogCommand};
@@ -473,10 +470,6 @@ fn fault(error: CommandError) -> ApplyError {
         }
     }
 }
-
-/// Former name of `neokv_redis::schema::OPEN_NAMESPACE`.
-#[deprecated(note = "use `neokv_redis::schema::OPEN_NAMESPACE`")]
-pub const NAMESPACE: u32 = crate::namespace::OPEN_NAMESPACE;
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,6 @@ use crate::keyspace::journal::Rule;
 use crate::keyspace::{PURGE_BYTES, Removed, WriteBatch};
 
 /// What a purge has removed.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Purged {
     namespace: u32,
@@ -23,7 +22,6 @@ pub struct Purged {
 }
 
 /// What the reply to a purge tells the cleaner.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PurgeCounts {
     /// Keys whose own time had come.

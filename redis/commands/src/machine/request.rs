@@ -65,7 +65,7 @@ const REQUEST_ENOUGH_BYTES: u32 = 4;
 const REQUEST_COMMAND_BYTES: u32 = 5;
 const REQUEST_LEVEL: u32 = 6;
 const REQUEST_EVALUATED_AT: u32 = 7;
-pub(super) const REQUEST_PACKED_BYTES: u32 = 8;
+const REQUEST_PACKED_BYTES: u32 = 8;
 const COMMAND_NAMESPACE: u32 = 1;
 const COMMAND_CLIENT: u32 = 2;
 const COMMAND_PURGE: u32 = 3;
@@ -378,7 +378,7 @@ mod tests {
         let full = Head {
             stamp: Stamp { hlc: 77, seed: u64::MAX },
             bounds: Bounds { entry_bytes: 3, command_bytes: u64::MAX },
-            level: 3,
+            level: 8,
             evaluated_at: Some(0),
             pack_limit: PackLimit::DEFAULT,
         };
@@ -398,6 +398,7 @@ mod tests {
                 command_bytes: head.bounds.command_bytes,
                 level: neokv_encoding::level::to_field(head.level),
                 evaluated_at: head.evaluated_at,
+                packed_bytes: limit_at(head.level, head.pack_limit).bytes().into(),
             };
             assert_eq!(encode(&head, &commands), message.encode_to_vec());
         }

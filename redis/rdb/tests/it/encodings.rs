@@ -1,6 +1,8 @@
 //! Exact bytes of every encoding. Those named after a server are what it made of our own data.
 
-use neokv_rdb::{Dump, DumpBuilder, Element, Error, Id, Key, Kind, Reader, StreamInfo, Writer};
+use neokv_rdb::{
+    Dump, DumpBuilder, Element, Error, Id, KeyHead, Reader, StreamInfo, ValueType, Writer,
+};
 
 use crate::support::{LIMIT, bytes, file, read};
 
@@ -129,14 +131,14 @@ fn the_base_of_an_append_only_file_is_recognised() {
     ] {
         let file = file(&format!("fa {:02x} {} {value}", name.len(), hex::encode(name)));
         let mut reader = Reader::new(&file[..], LIMIT).unwrap();
-        assert_eq!((reader.next_record().unwrap(), reader.is_aof_base()), (None, expected));
+        assert_eq!((reader.next_item().unwrap(), reader.is_aof_base()), (None, expected));
     }
 }
 
 /// The expiry of each field of the first key.
 fn times(file: &[u8]) -> Result<Vec<Option<u64>>, neokv_rdb::Error> {
     let (mut reader, mut times) = (Reader::new(file, LIMIT)?, Vec::new());
-    reader.next_record()?;
+    reader.next_item()?;
     let push = |_: neokv_rdb::Element<'_>, time| {
         times.push(time);
         Ok(())
@@ -182,21 +184,21 @@ fn both_back_pointers_of_an_item_of_16383_bytes_are_read() {
 fn payloads_of_redis_and_valkey_pass_the_checksum() {
     for footer in ["0900c99c268c00c7dae2", "0a00196e77405441b953", "5000d644bed1ca13dea7"] {
         let mut payload = bytes(&format!("0b0c0200000002000000feff0100 {footer}"));
-        assert_eq!(Dump::parse(&payload, LIMIT).unwrap().kind(), Kind::Set);
+        assert_eq!(Dump::open(&payload, LIMIT).unwrap().value_type(), ValueType::Set);
         payload[5] ^= 1;
-        assert!(matches!(Dump::parse(&payload, LIMIT), Err(Error::Checksum)));
+        assert!(matches!(Dump::open(&payload, LIMIT), Err(Error::Checksum)));
     }
 }
 
 #[test]
 fn these_bytes_are_written() {
-    let mut hash = DumpBuilder::new(Kind::Hash);
+    let mut hash = DumpBuilder::of(ValueType::Hash);
     hash.push(Element::Field(b"f", b"v")).unwrap();
     assert_eq!(hex::encode(hash.finish().unwrap()), "0401016601760a00adf24356b1860efc");
 
     let (mut writer, id) = (Writer::new(Vec::new()), Id { ms: 1, seq: 2 });
-    let key = Key { database: 3, name: b"k".to_vec(), expire_ms: Some(5), kind: Kind::Stream };
-    writer.begin(&key, 1).unwrap();
+    let key = KeyHead::new(3, b"k".to_vec(), Some(5), ValueType::Stream);
+    writer.begin_key(&key, 1).unwrap();
     writer.push(Element::Entry(id, &[b"f", b"v"])).unwrap();
     let info = StreamInfo { last_id: id, entries_added: 4, ..StreamInfo::default() };
     writer.push(Element::Stream(info)).unwrap();

@@ -1,5 +1,4 @@
 //! Tests of the RDB codec through its public interface.
-#![expect(deprecated, reason = "the released types convert, so this tests their successors too")]
 
 #[cfg(test)]
 mod damage;

@@ -11,7 +11,7 @@
 //! ARSET array 0 hello 1 3.5 "a longer value"; ARSET array 1000 far; ARINSERT cursor x
 //! ```
 
-use neokv_rdb::{Error, Reader, Record};
+use neokv_rdb::{Error, Item, Reader};
 
 use crate::support::{LIMIT, read};
 
@@ -57,8 +57,8 @@ fn version_14_is_read() {
 fn a_part_is_left_out_only_on_request() {
     for name in ["tagged", "idmp"] {
         let mut reader = Reader::new(REDIS_8_8, LIMIT).unwrap();
-        let is_wanted = |record| matches!(record, Record::Key(key) if key.name == name.as_bytes());
-        while !is_wanted(reader.next_record().unwrap().unwrap()) {}
+        let is_wanted = |record| matches!(record, Item::Key(key) if key.name == name.as_bytes());
+        while !is_wanted(reader.next_item().unwrap().unwrap()) {}
         assert!(matches!(reader.elements(|_| Ok(())), Err(Error::Unsupported(_))), "{name}");
     }
 }

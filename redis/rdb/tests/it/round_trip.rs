@@ -4,14 +4,20 @@ use std::io::{self, Read};
 
 use fastrand::Rng;
 use neokv_rdb::{
-    Consumer, Dump, DumpBuilder, Element, Error, Group, Id, Key, Kind, Pending, Reader, StreamInfo,
-    Writer,
+    Consumer, Dump, DumpBuilder, Element, Error, Group, Id, KeyHead, Pending, Reader, StreamInfo,
+    ValueType, Writer,
 };
 
 use crate::support::{LIMIT, file, read, show};
 
-const KINDS: [Kind; 6] =
-    [Kind::String, Kind::List, Kind::Set, Kind::Zset, Kind::Hash, Kind::Stream];
+const KINDS: [ValueType; 6] = [
+    ValueType::String,
+    ValueType::List,
+    ValueType::Set,
+    ValueType::Zset,
+    ValueType::Hash,
+    ValueType::Stream,
+];
 
 /// Random bytes. Large values also get lengths at the bounds of the length encodings.
 fn word(random: &mut Rng, size: u64) -> Vec<u8> {
@@ -23,21 +29,22 @@ fn word(random: &mut Rng, size: u64) -> Vec<u8> {
 }
 
 /// Visits the same elements for the same seed.
-fn generate(seed: u64, kind: Kind, size: u64, visit: &mut dyn FnMut(Element<'_>)) {
+fn generate(seed: u64, kind: ValueType, size: u64, visit: &mut dyn FnMut(Element<'_>)) {
     let (mut random, mut id) = (Rng::with_seed(seed), Id::default());
-    for _ in 0..if kind == Kind::String { 1 } else { size } {
+    for _ in 0..if kind == ValueType::String { 1 } else { size } {
         let words = [(); 4].map(|()| word(&mut random, size));
         let words = words.each_ref().map(Vec::as_slice);
         id = Id { ms: id.ms + 1 + (random.u64(..) >> random.u32(10..64)), seq: random.u64(..) };
         visit(match kind {
-            Kind::String => Element::Bytes(words[0]),
-            Kind::List | Kind::Set => Element::Member(words[0]),
-            Kind::Zset => Element::Scored(words[0], random.f64() - 0.5),
-            Kind::Hash => Element::Field(words[0], words[1]),
-            Kind::Stream => Element::Entry(id, &words[..random.choice([2, 4]).unwrap()]),
+            ValueType::String => Element::Bytes(words[0]),
+            ValueType::List | ValueType::Set => Element::Member(words[0]),
+            ValueType::Zset => Element::Scored(words[0], random.f64() - 0.5),
+            ValueType::Hash => Element::Field(words[0], words[1]),
+            ValueType::Json => unreachable!("its tests are in json.rs"),
+            ValueType::Stream => Element::Entry(id, &words[..random.choice([2, 4]).unwrap()]),
         });
     }
-    if kind == Kind::Stream {
+    if kind == ValueType::Stream {
         let info = StreamInfo { last_id: id, max_deleted: id, entries_added: size + 1, groups: 1 };
         visit(Element::Stream(info));
         let consumer = |name: u8| Consumer { name: vec![name], seen_ms: 7 };
@@ -64,15 +71,15 @@ pub fn random_file(seed: u64, most: u64) -> (Vec<u8>, Vec<String>) {
         writer.require_redis_8_8().unwrap();
     }
     let lines = KINDS.map(|kind| {
-        let count = random.u64(u64::from(kind != Kind::Stream)..=most);
+        let count = random.u64(u64::from(kind != ValueType::Stream)..=most);
         let (database, expire_ms) = (random.u64(..2), random.u64(..1 << 50));
-        let key = Key { database, name: b"k".to_vec(), expire_ms: Some(expire_ms), kind };
+        let key = KeyHead::new(database, b"k".to_vec(), Some(expire_ms), kind);
         let (mut size, mut line) = (0, format!("{database}/k@{expire_ms} {kind:?}"));
         generate(seed, kind, count, &mut |element| {
             size += element.size();
             line = format!("{line} {}", show(element));
         });
-        writer.begin(&key, size).unwrap();
+        writer.begin_key(&key, size).unwrap();
         generate(seed, kind, count, &mut |element| writer.push(element).unwrap());
         line
     });
@@ -91,14 +98,14 @@ fn files_read_back() {
 fn an_entry_that_needs_redis_8_8_never_gets_into_a_file_of_another_version() {
     let value = vec![b'v'; 16_378];
     let add_entry = |writer: &mut Writer<Vec<u8>>| {
-        let key = Key { database: 0, name: b"x".to_vec(), expire_ms: None, kind: Kind::Stream };
-        writer.begin(&key, 1).unwrap();
+        let key = KeyHead::new(0, b"x".to_vec(), None, ValueType::Stream);
+        writer.begin_key(&key, 1).unwrap();
         writer.push(Element::Entry(Id { ms: 1, seq: 1 }, &[b"f", &value]))
     };
     for (length, expected) in [(1, Some(14)), (100_000, None)] {
         let mut writer = Writer::new(Vec::new());
-        let key = Key { database: 0, name: b"s".to_vec(), expire_ms: None, kind: Kind::String };
-        writer.begin(&key, length as u64).unwrap();
+        let key = KeyHead::new(0, b"s".to_vec(), None, ValueType::String);
+        writer.begin_key(&key, length as u64).unwrap();
         writer.push(Element::Bytes(&vec![0; length])).unwrap();
         assert_eq!(add_entry(&mut writer).ok().map(|()| writer.version()), expected);
     }
@@ -110,7 +117,7 @@ fn an_entry_that_needs_redis_8_8_never_gets_into_a_file_of_another_version() {
 #[test]
 fn pieces_add_up_to_their_value() {
     for (seed, kind) in (0..30).zip(KINDS.into_iter().cycle()) {
-        let (mut builder, mut pieces) = (DumpBuilder::new(kind), Vec::new());
+        let (mut builder, mut pieces) = (DumpBuilder::of(kind), Vec::new());
         let mut written = Vec::new();
         generate(seed, kind, 250, &mut |element| {
             if element.size() > 0 && builder.size() > seed * 5 {
@@ -133,7 +140,7 @@ fn pieces_add_up_to_their_value() {
                 }
                 Ok::<(), Error>(())
             };
-            Dump::parse(&payload, LIMIT).unwrap().elements(visit).unwrap();
+            Dump::open(&payload, LIMIT).unwrap().elements(visit).unwrap();
         }
         assert!(found == written, "seed {seed}");
     }
@@ -150,7 +157,7 @@ fn long_strings_arrive_in_parts_whatever_the_limit() {
     for value in [compressed, format!("80{length:08x} {}", hex::encode(&expected))] {
         let file = file(&format!("00 016b {value}"));
         let (mut reader, mut parts) = (Reader::new(&file[..], 1).unwrap(), Vec::new());
-        reader.next_record().unwrap();
+        reader.next_item().unwrap();
         let keep = |element: Element<'_>| {
             let Element::Bytes(part) = element else { panic!("{element:?}") };
             parts.push(part.to_vec());
@@ -175,7 +182,7 @@ impl Read for Slow<'_> {
 fn nothing_is_read_after_the_checksum() {
     let (file, _) = random_file(3, 50);
     let mut reader = Reader::new(Slow(&file), LIMIT).unwrap();
-    assert_eq!(std::iter::from_fn(|| reader.next_record().unwrap()).count(), KINDS.len());
+    assert_eq!(std::iter::from_fn(|| reader.next_item().unwrap()).count(), KINDS.len());
     assert_eq!(reader.offset(), file.len() as u64);
 }
 
@@ -183,19 +190,19 @@ fn nothing_is_read_after_the_checksum() {
 fn a_writer_refuses_what_redis_would() {
     let finish = |kind, size, elements: &[Element<'_>]| {
         let mut writer = Writer::new(Vec::new());
-        writer.begin(&Key { database: 0, name: Vec::new(), expire_ms: None, kind }, size)?;
+        writer.begin_key(&KeyHead::new(0, Vec::new(), None, kind), size)?;
         elements.iter().try_for_each(|element| writer.push(*element))?;
         writer.finish()
     };
     let entry = Element::Entry(Id { ms: 1, seq: 0 }, &[b"f", b"v"]);
     for outcome in [
-        finish(Kind::Set, 2, &[Element::Member(b"a")]),
-        finish(Kind::Set, 0, &[]),
-        finish(Kind::Hash, 1, &[Element::Member(b"a")]),
-        finish(Kind::Stream, 1, &[entry]),
-        finish(Kind::Stream, 2, &[entry, entry]),
+        finish(ValueType::Set, 2, &[Element::Member(b"a")]),
+        finish(ValueType::Set, 0, &[]),
+        finish(ValueType::Hash, 1, &[Element::Member(b"a")]),
+        finish(ValueType::Stream, 1, &[entry]),
+        finish(ValueType::Stream, 2, &[entry, entry]),
     ] {
         assert!(matches!(outcome, Err(Error::Invalid(_))), "{outcome:?}");
     }
-    assert_eq!(read(&finish(Kind::String, 0, &[]).unwrap()).unwrap(), ["0/ String "]);
+    assert_eq!(read(&finish(ValueType::String, 0, &[]).unwrap()).unwrap(), ["0/ String "]);
 }

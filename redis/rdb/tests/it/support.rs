@@ -1,6 +1,6 @@
 //! Files from hexadecimal digits, and their content as text.
 
-use neokv_rdb::{Element, Error, Reader, Record};
+use neokv_rdb::{Element, Error, Item, Reader};
 
 pub const LIMIT: usize = 1 << 20;
 
@@ -38,16 +38,17 @@ pub fn show(element: Element<'_>) -> String {
 /// One line for each record.
 pub fn read(file: &[u8]) -> Result<Vec<String>, Error> {
     let (mut reader, mut lines) = (Reader::new(file, LIMIT)?, Vec::new());
-    while let Some(record) = reader.next_record()? {
+    while let Some(record) = reader.next_item()? {
         let mut line = match record {
-            Record::Key(key) => {
+            Item::Key(key) => {
                 let expiry = key.expire_ms.map(|ms| format!("@{ms}")).unwrap_or_default();
                 format!("{}/{}{expiry} {:?}", key.database, key.name.escape_ascii(), key.kind)
             }
-            Record::Unsupported { what, key: None } => what.to_string(),
-            Record::Unsupported { what, key: Some((database, name)) } => {
+            Item::Unsupported { what, key: None } => what.to_string(),
+            Item::Unsupported { what, key: Some((database, name)) } => {
                 format!("{database}/{} {what}", name.escape_ascii())
             }
+            other => panic!("{other:?}"),
         };
         let differences = reader.elements_lossy(|element| {
             line = format!("{line} {}", show(element));

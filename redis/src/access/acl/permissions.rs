@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use neokv_commands::command::Args;
-use neokv_commands::command::declare::{Command, CommandSpec, CommandTable, Role};
+use neokv_commands::command::declare::{Command, CommandTable, Role};
 use neokv_commands::command::import::{Inner, inner_commands};
 
 use super::rule::Invalid;
@@ -56,7 +56,7 @@ impl Permissions {
     }
 
     /// Checks a call whose number of words is right.
-    pub(crate) fn check(&self, command: &CommandSpec, args: &Args) -> Result<(), Denial> {
+    pub(crate) fn check(&self, command: &Command, args: &Args) -> Result<(), Denial> {
         self.check_selectors(command, args)?;
         if !self.limit_databases() {
             return Ok(());
@@ -65,7 +65,7 @@ impl Permissions {
         forbidden.map_or(Ok(()), |database| Err(Denial::Database(database)))
     }
 
-    fn check_selectors(&self, command: &CommandSpec, args: &Args) -> Result<(), Denial> {
+    fn check_selectors(&self, command: &Command, args: &Args) -> Result<(), Denial> {
         let Err(mut denial) = self.root.check(command, args) else { return Ok(()) };
         for selector in &self.others {
             let Err(other) = selector.check(command, args) else { return Ok(()) };
@@ -90,7 +90,7 @@ impl Permissions {
     }
 
     /// What this call, which reads a log of commands, may show.
-    pub(crate) fn visibility(&self, command: &CommandSpec, args: &Args) -> Visibility {
+    pub(crate) fn visibility(&self, command: &Command, args: &Args) -> Visibility {
         if self.limit_databases() && !(0..DATABASES).all(|it| self.may_use(it)) {
             return Visibility::Nothing;
         }
@@ -118,7 +118,7 @@ impl Permissions {
 }
 
 /// The databases that a call reaches without SELECT. An invalid number is the handler's to refuse.
-fn reached_databases(command: &CommandSpec, args: &Args) -> Vec<u8> {
+fn reached_databases(command: &Command, args: &Args) -> Vec<u8> {
     let indexes = match command {
         it if it.is(Role::AllDatabases) || it.is(Role::SendsRdb) || it.is(Role::ShowsTraffic) => {
             return (0..DATABASES).collect();

@@ -1,9 +1,7 @@
 //! One set of command, key and channel rules, and the calls that it allows.
 
 use bytes::Bytes;
-use neokv_commands::command::declare::{
-    Command, CommandGroup, CommandSpec, CommandTable, Flag, KeyFlag, Role,
-};
+use neokv_commands::command::declare::{Command, CommandGroup, CommandTable, Flag, KeyFlag, Role};
 use neokv_commands::command::import::inner_commands;
 use neokv_commands::command::{Args, args};
 
@@ -196,7 +194,7 @@ impl Selector {
     }
 
     /// Checks a call whose number of words is right.
-    pub(super) fn check(&self, command: &CommandSpec, args: &Args) -> Result<(), Denial> {
+    pub(super) fn check(&self, command: &Command, args: &Args) -> Result<(), Denial> {
         if !self.allows_command(command, args) {
             return Err(Denial::Command);
         }
@@ -258,7 +256,7 @@ impl Selector {
         Ok(())
     }
 
-    fn check_named_keys(&self, command: &CommandSpec, args: &Args) -> Result<(), Denial> {
+    fn check_named_keys(&self, command: &Command, args: &Args) -> Result<(), Denial> {
         // Keys are declared as in Redis, which overlooks that XREADGROUP changes its keys and that
         // XCLAIM returns their entries.
         let declared = command.keys.iter().fold(0, |all, spec| all | needed_rights(spec.flags));
@@ -277,7 +275,7 @@ impl Selector {
     }
 
     /// Checks the calls that reach keys without naming them.
-    fn check_other_keys(&self, command: &CommandSpec, args: &Args) -> Result<(), Denial> {
+    fn check_other_keys(&self, command: &Command, args: &Args) -> Result<(), Denial> {
         // Function libraries are written without any key.
         let writes_all = command.has(Flag::Write)
             && command.keys.is_empty()
@@ -331,7 +329,7 @@ impl Selector {
             && prefixes.iter().all(|it| is_covered(READ, it) && (!writes || is_covered(WRITE, it)))
     }
 
-    fn check_channels(&self, command: &CommandSpec, args: &Args) -> Result<(), Denial> {
+    fn check_channels(&self, command: &Command, args: &Args) -> Result<(), Denial> {
         let count = match command {
             it if it.is(Role::ShowsTraffic) => return Err(Denial::AllChannels),
             it if it.is(Role::Publishes) => 1,

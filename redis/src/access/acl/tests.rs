@@ -12,7 +12,7 @@ fn user(rules: &str) -> Result<User, RuleError> {
 
 fn check(rules: &str, call: &str) -> Result<(), Denial> {
     let args = words(call);
-    user(rules).unwrap().permissions.check(table::spec_of_call(&args), &args)
+    user(rules).unwrap().permissions.check(table::find_logged(&args).unwrap(), &args)
 }
 
 #[test]

@@ -12,7 +12,6 @@ use crate::access::schema::OPEN_NAMESPACE;
 use crate::catalog;
 use crate::clients::pubsub::ChannelKind;
 use crate::command::declare::{Flag, Role};
-use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler};
 use crate::error::CommandError;
 use crate::machine::LogCommand;
@@ -53,7 +52,7 @@ pub(crate) fn check_rules(
 ) -> Result<(), CommandError> {
     // A tenant chooses both the patterns and the keys, so matching may take long.
     let _meter = host.services().tenants().meter(session.namespace());
-    let Err(denial) = user.permissions.check(command.spec(), args) else { return Ok(()) };
+    let Err(denial) = user.permissions.check(command, args) else { return Ok(()) };
     let is_queued = session.queue.is_some() || running.is(Role::RunsTransaction);
     let client = host.clients().line(&session.client, Instant::now(), Some(running.name));
     let attempt = Attempt {
@@ -86,7 +85,7 @@ pub(crate) fn may_keep_listening(session: &Session, user: Option<&User>) -> bool
     let may_receive = session.subscriber.as_ref().is_none_or(|subscriber| {
         let mut names = subscriber.subscriptions();
         names.all(|(kind, name)| permissions.allow_channel(name, *kind == ChannelKind::Pattern))
-            && subscriber.monitors_by().is_none_or(|it| permissions.check(it.spec(), &[]).is_ok())
+            && subscriber.monitors_by().is_none_or(|it| permissions.check(it, &[]).is_ok())
     });
     // A client's cache may hold what it can no longer read. It drops that with the connection.
     let has_same_rules = session.user().is_some_and(|it| it.permissions == *permissions);
@@ -103,7 +102,7 @@ pub(crate) fn stop_listening_unless_allowed(session: &mut Session, user: Option<
 /// Puts the users of a catalog into effect on this node. Their connections are woken if they have
 /// changed, or if the catalog is stale.
 pub(crate) fn apply_users(host: &dyn Host, catalog: &Catalog) {
-    let is_unlocked = host.settings().options().unlock_default_user;
+    let is_unlocked = host.settings().config.unlock_default_user;
     let is_used =
         |namespace, name: &str| name != DEFAULT || namespace == OPEN_NAMESPACE && !is_unlocked;
     let affected = host.schema().learn_users(catalog, is_used);
@@ -170,7 +169,7 @@ impl ScriptUser {
     }
 
     pub(crate) fn may_call(&self, command: &Command, args: &Args) -> bool {
-        self.permissions.check(command.spec(), args).is_ok()
+        self.permissions.check(command, args).is_ok()
     }
 
     /// Checks one call of the script, and logs a refusal for its namespace.
@@ -180,7 +179,7 @@ impl ScriptUser {
         command: &Command,
         args: &Args,
     ) -> Result<(), CommandError> {
-        let Err(denial) = self.permissions.check(command.spec(), args) else { return Ok(()) };
+        let Err(denial) = self.permissions.check(command, args) else { return Ok(()) };
         let attempt = Attempt {
             reason: denial.into(),
             place: Place::Script,

@@ -11,18 +11,16 @@ use neokv_resp::Reply;
 
 use super::{others, tracking};
 use crate::command::container::subcommand_help;
-use crate::command::declare::{SessionCx, session, specs};
-use crate::command::{Args, CommandResult, CommandSpec, admin, args};
+use crate::command::declare::{SessionCx, commands, session};
+use crate::command::{Args, Command, CommandResult, admin, args};
 use crate::error::{CommandError, shown};
 use crate::session::ReplyMode;
 
-neokv_commands::released_table!();
-
 /// CLIENT.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Connection;
+pub(crate) const COMMANDS: &[Command] = commands! { Connection;
     "client", -2, Container, [], "2.4.0", "Depends on which subcommand is run",
         "Inspect, configure and close connections.",
-        subcommands: specs! { Connection;
+        subcommands: commands! { Connection;
             "client|caching", 3, session!(tracking::caching), [NoScript Loading Stale], "6.0.0",
                 "O(1)",
                 "Choose whether the keys of the next command or transaction are tracked.",
@@ -31,7 +29,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Connection;
                     "CACHING (YES|NO)",
                     "    Tracks the next command's keys in OPTIN mode, or does not in OPTOUT mode.",
                 ],
-                +roles: &[Caching];
+                roles: &[Caching];
             "client|capa", -3, session!(declare_capabilities), [NoScript Loading Stale], "8.0.0",
                 "O(N) for N capabilities",
                 "Record what the client can handle, for CLIENT LIST.",
@@ -192,7 +190,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Connection;
                     "REPLY (ON|OFF|SKIP)",
                     "    OFF suppresses replies until ON; SKIP suppresses only the next one.",
                 ],
-                +roles: &[NotQueued];
+                roles: &[NotQueued];
             "client|setinfo", 4, session!(set_info), [NoScript Loading Stale], "7.2.0", "O(1)",
                 "Record the client library's name or version for CLIENT LIST.",
                 arguments: &[
@@ -231,12 +229,12 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Connection;
                     "    * NOLOOP",
                     "      Does not report this connection's own writes.",
                 ],
-                +roles: &[Tracks];
+                roles: &[Tracks];
             "client|trackinginfo", 2, session!(tracking::info), [NoScript Loading Stale], "6.2.0",
                 "O(1)",
                 "Return this connection's tracking mode, redirection and prefixes.",
                 help: &["TRACKINGINFO", "    Shows the tracking mode, redirection and prefixes."],
-                +roles: &[Caching];
+                roles: &[Caching];
             "client|unblock", -3, session!(others::unblock), [Admin NoScript Loading Stale],
                 "5.0.0", "O(1)",
                 "End another client's wait in a blocking command; returns 1 if it was blocked.",
@@ -252,7 +250,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Connection;
                 "O(N) for N waiting clients", "End a CLIENT PAUSE before its time is over.",
                 help: &["UNPAUSE", "    Ends a pause."],
                 level: APPLICATIONS,
-                +roles: &[EndsPause];
+                roles: &[EndsPause];
         };
 };
 

@@ -29,8 +29,8 @@ use tracing::Level;
 use crate::catalog::Until;
 use crate::command::catalog::audited_until;
 use crate::command::container::subcommand_help;
-use crate::command::declare::{SessionCx, session, specs};
-use crate::command::{Args, CommandResult, CommandSpec, args, audit};
+use crate::command::declare::{SessionCx, commands, session};
+use crate::command::{Args, Command, CommandResult, args, audit};
 use crate::config::ParameterValues::{Fixed, FixedOr};
 use crate::config::{
     ConfigOption, EventClasses, OptionValue, Parameter, ParameterStore, Setting, Settings,
@@ -59,13 +59,11 @@ const REDIS_LEVELS: [(&str, Level); 3] =
 /// Addresses that CONFIG SET may add to those of `--bind`.
 const MOST_ADDED: usize = 16;
 
-neokv_commands::released_table!();
-
 /// CONFIG.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
+pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "config", -2, Container, [], "2.0.0", "Depends on which subcommand is run",
         "Inspect this node's settings and reset its statistics.",
-        subcommands: specs! { Server;
+        subcommands: commands! { Server;
             "config|get", -3, session!(get), [Admin NoScript Loading Stale], "2.0.0",
                 "O(N) for N patterns",
                 "Show each setting whose name matches one of the glob patterns.",
@@ -101,7 +99,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
                     "SET <name> <value>",
                     "    Changes notify-keyspace-events; accepts other values that change nothing.",
                 ],
-                +is_secret: follows_secret_name;
+                is_secret: Some(follows_secret_name);
         };
 };
 

@@ -234,7 +234,7 @@ fn ratio(part: u64, whole: u64) -> f64 {
 
 fn server(source: &InfoSource<'_>, out: &mut Lines) {
     let (config, facts, identity) = (&source.settings.config, source.facts, source.identity);
-    out.put("redis_version", source.settings.options().redis_version);
+    out.put("redis_version", source.settings.config.redis_version);
     out.put("neokv_version", env!("CARGO_PKG_VERSION"));
     out.put("redis_mode", if config.cluster_mode { "cluster" } else { "standalone" });
     out.put("os", &identity.os);

@@ -5,7 +5,6 @@ use neokv_resp::Reply;
 use super::{host_and_port, trusted_leader};
 use crate::command::declare::{CommandGroup, Role, SessionCx};
 use crate::command::table;
-use crate::command::table::Declared;
 use crate::command::{Args, Command, args};
 
 /// The error for a command that the port lacks.
@@ -14,7 +13,7 @@ pub(crate) fn refusal(command: &Command) -> Option<String> {
     let name = command.name.split('|').next()?;
     let is_allowed = command.group == CommandGroup::Connection
         || command.is(Role::ForSubscribers)
-        || table::spec_named(name.as_bytes()).is(Role::ForSentinels);
+        || table::lookup(name.as_bytes()).is_some_and(|it| it.is(Role::ForSentinels));
     // Clients that probe for a command look for the first words.
     let text = || format!("ERR unknown command '{name}' on the Sentinel port; use the Redis port");
     (!is_allowed).then(text)
@@ -22,7 +21,7 @@ pub(crate) fn refusal(command: &Command) -> Option<String> {
 
 /// The reply to ROLE.
 pub(crate) fn role(cx: &SessionCx<'_>) -> Reply {
-    let masters = vec![Reply::bulk(cx.host.settings().options().sentinel_name)];
+    let masters = vec![Reply::bulk(cx.host.settings().config.sentinel_name.clone())];
     Reply::Array(vec![Reply::bulk("sentinel"), Reply::Array(masters)])
 }
 
@@ -38,7 +37,7 @@ pub(crate) fn info(cx: &SessionCx<'_>, names: &Args) -> Reply {
 
 fn server(cx: &SessionCx<'_>) -> Vec<String> {
     vec![
-        format!("redis_version:{}", cx.host.settings().options().redis_version),
+        format!("redis_version:{}", cx.host.settings().config.redis_version),
         format!("neokv_version:{}", env!("CARGO_PKG_VERSION")),
         "redis_mode:sentinel".into(),
         format!("process_id:{}", std::process::id()),
@@ -53,7 +52,7 @@ fn masters(cx: &SessionCx<'_>) -> Vec<String> {
         None => ("odown", super::unknown_address()),
     };
     let (name, stores) =
-        (cx.host.settings().options().sentinel_name, cx.host.topology().nodes().len());
+        (cx.host.settings().config.sentinel_name.clone(), cx.host.topology().nodes().len());
     let counts = format!("slaves={},sentinels={stores}", stores.saturating_sub(1));
     let master = format!("master0:name={name},status={status},address={host}:{port},{counts}");
     vec!["sentinel_masters:1".into(), "sentinel_tilt:0".into(), master]

@@ -106,12 +106,6 @@ impl Waiter {
         self.lock().due_in
     }
 
-    /// Always false: the store passes on a wake-up that is not used.
-    #[deprecated(note = "a waiter need not look again by itself any more")]
-    pub fn was_passed_over(&self) -> bool {
-        false
-    }
-
     /// The words with which it waits.
     pub fn args(&self) -> Vec<Bytes> {
         self.lock().args.clone()

@@ -97,7 +97,7 @@ pub(in crate::evaluate) fn awaited<'a>(
     args: &'a Args,
 ) -> Vec<(&'a Bytes, Lane, Id)> {
     let keys = keys(command.keys.get(..1).unwrap_or_default(), args);
-    let Some(kind) = command.blocks.map(|blocks| blocks.key_type()) else { return Vec::new() };
+    let Some(kind) = command.blocks.map(|blocks| blocks.waits_for) else { return Vec::new() };
     let (lane, ids) = match (kind == KeyType::Stream).then(|| stream::awaited(args)) {
         None => (Lane::Pop(kind), Vec::new()),
         Some(Awaited::After(ids)) => (Lane::Read, ids),

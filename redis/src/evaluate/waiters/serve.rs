@@ -179,7 +179,7 @@ impl Run<'_> {
     /// Whether a key holds a type that a waiter ignores.
     fn is_ignored(&self, waiter: &Waiter, key: &Bytes) -> bool {
         let header = self.draft.view(waiter.namespace).type_and_expiry(key).ok().flatten();
-        let wanted = waiter.command.blocks.map(|blocks| blocks.key_type());
+        let wanted = waiter.command.blocks.map(|blocks| blocks.waits_for);
         !is_consumer(waiter) && header.is_some_and(|(kind, _)| Some(kind) != wanted)
     }
 
@@ -210,7 +210,7 @@ fn statement(waiter: &Waiter, args: &[Bytes], keep: impl Fn(&Bytes) -> bool) -> 
 /// Whether it reads for a consumer group. Its wait ends with an error when that is gone.
 fn is_consumer(waiter: &Waiter) -> bool {
     let command = waiter.command;
-    command.is_write() && command.blocks.is_some_and(|blocks| !is_popped(blocks.key_type()))
+    command.is_write() && command.blocks.is_some_and(|blocks| !is_popped(blocks.waits_for))
 }
 
 fn is_nothing(reply: &Reply) -> bool {

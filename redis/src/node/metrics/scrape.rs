@@ -32,12 +32,12 @@ const SPANNING_METRICS: &[Metric<Context>] = &[
     Metric {
         name: "neokv_spanning_reads_total",
         help: "Reads across Regions that this server has answered.",
-        read: Read::Counter(|it| it.services.state().spanning_reads.load(Ordering::Relaxed)),
+        read: Read::Counter(|it| it.services.spanning_reads.load(Ordering::Relaxed)),
     },
     Metric {
         name: "neokv_spanning_conflicts_total",
         help: "Attempts of reads across Regions that failed because a key had changed.",
-        read: Read::Counter(|it| it.services.state().spanning_conflicts.load(Ordering::Relaxed)),
+        read: Read::Counter(|it| it.services.spanning_conflicts.load(Ordering::Relaxed)),
     },
     Metric {
         name: "neokv_spanning_commits_total",
@@ -88,7 +88,7 @@ const SEARCH_METRICS: &[Metric<Context>] = &[
     Metric {
         name: "neokv_search_memory_bytes",
         help: "Memory that searches in progress and open cursors hold.",
-        read: Read::WholeGauge(|it| it.services.state().indexes.budget.used() as u64),
+        read: Read::WholeGauge(|it| it.services.indexes.budget.used() as u64),
     },
     Metric {
         name: "neokv_search_queued_keys",
@@ -108,7 +108,7 @@ const SEARCH_METRICS: &[Metric<Context>] = &[
     Metric {
         name: "neokv_search_throttled_writes_total",
         help: "Batches of writes that have waited for the indexer.",
-        read: Read::Counter(|it| it.services.state().indexes.throttled.load(Ordering::Relaxed)),
+        read: Read::Counter(|it| it.services.indexes.throttled.load(Ordering::Relaxed)),
     },
 ];
 

@@ -6,6 +6,9 @@ use proptest::prelude::*;
 use super::compat::format::{self, Answer};
 use super::wait_end::End;
 use super::*;
+use crate::clients::pubsub::Message;
+use crate::config::EventClasses;
+use crate::peers::notice::Notice;
 use crate::testing::words;
 
 const TARGET: Target = Target {
@@ -158,6 +161,20 @@ fn notices_and_questions_have_these_bytes_at_level_5() {
     check(resync, "1 2 0,resync 3,channel 7 c 2", Response::ack(false), "\0");
     check(poll, "0 0 0,changes 0 (A", changes, "\x10\x01");
     check(invalidate, "0 0 0,invalidate 0 \x08A", Response::ack(true), "\x01");
+    let message =
+        Message { namespace: 7, is_sharded: false, channel: "c".into(), payload: "hi".into() };
+    let notices = [
+        Notice::Publish(message),
+        Notice::Unwatch { token: 9 },
+        Notice::LoadScript { namespace: 0, body: "return".into() },
+        Notice::FlushScripts { namespace: 0 },
+        Notice::KillScripts { namespace: 0 },
+        Notice::SelectEvents(EventClasses::parse("Ex").unwrap()),
+    ];
+    let stream =
+        Body::Notices(Notices { first: at, items: notices.iter().map(Item::from).collect() });
+    let lines = "1 2 3,publish 7 c hi,unwatch 9,load 0 return,flush 0,kill 0,events 4160";
+    check(stream, lines, Response::ack(true), "\x01");
 
     let data = || Response::Data(Data { bytes: "d".into() });
     let running =

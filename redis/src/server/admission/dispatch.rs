@@ -21,7 +21,6 @@ use crate::catalog;
 use crate::command::acl::check::{NOT_FOR_TENANTS, authorize, is_available};
 use crate::command::connection::protected;
 use crate::command::declare::{CommandGroup, Flag, NotFound, Role};
-use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler, args, nested, sentinel, table};
 use crate::error::{CommandError, shown};
 use crate::session::Session;
@@ -82,18 +81,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ),
 ];
 
-/// Finds the command that `args` calls and checks whether it may run.
-///
-/// # Errors
-/// The reply that refuses it.
-pub fn resolve(session: &mut Session, args: &Args) -> Result<Call, Refusal> {
-    resolve_in(
-        ServerState { level: level::MAX, is_loading: false, has_lease: true, host: None },
-        session,
-        args,
-    )
-}
-
 /// What the checks depend on besides the session.
 #[derive(Clone, Copy)]
 pub(crate) struct ServerState<'a> {
@@ -107,8 +94,8 @@ pub(crate) struct ServerState<'a> {
     pub(crate) host: Option<&'a dyn Host>,
 }
 
-/// As [`resolve`], on a server in this state.
-pub(crate) fn resolve_in(
+/// Finds the command that `args` calls, and checks whether it may run on a server in this state.
+pub(crate) fn resolve(
     state: ServerState<'_>,
     session: &mut Session,
     args: &Args,
@@ -126,7 +113,7 @@ pub(crate) fn resolve_in(
 fn abort_transaction(session: &mut Session, args: &Args, refusal: Refusal) -> Refusal {
     match refusal {
         Refusal::Error { position, text }
-            if table::spec_of_call(args).is(Role::RunsTransaction) =>
+            if table::find_logged(args).is_some_and(|it| it.is(Role::RunsTransaction)) =>
         {
             session.queue = None;
             session.unwatch();
@@ -225,7 +212,9 @@ fn not_logged_in(state: ServerState<'_>, session: &mut Session) -> String {
 fn unknown_subcommand(container: &'static str, args: &Args) -> String {
     let word = args.get(1).map(|word| &word[..]).unwrap_or_default();
     let unknown = || CommandError::unknown_subcommand(container, word).to_string();
-    table::spec_named(container.as_bytes()).unsupported.map_or_else(unknown, Into::into)
+    table::lookup(container.as_bytes())
+        .and_then(|it| it.unsupported)
+        .map_or_else(unknown, Into::into)
 }
 
 #[inline]
@@ -262,7 +251,7 @@ pub(crate) fn note_refused_watch(session: &mut Session, args: &Args) {
 
 /// Refuses a command of a transaction below the format level that has transactions.
 fn refuse_transaction(session: &mut Session, args: &Args) -> Option<Refusal> {
-    let command = TransactionCommand::of_spec(table::spec_of_call(args))?;
+    let command = TransactionCommand::of(table::find_logged(args)?)?;
     let text = if session.is_authenticated() {
         session.transaction.advance(command, args)
     } else {

@@ -34,7 +34,7 @@ pub(crate) fn admit(
 ) -> Result<Call, Refusal> {
     let (level, is_loading) = (context.store.config().level.get(), context.schema.is_loading());
     let state = ServerState { level, is_loading, has_lease, host: Some(context) };
-    dispatch::resolve_in(state, session, args)
+    dispatch::resolve(state, session, args)
 }
 
 /// Answers a command that may not run.

@@ -7,7 +7,6 @@ use neokv_script::Flags;
 
 use crate::catalog::functions::{BoundCall, Function};
 use crate::command::declare::{Flag, KeyFlag, Role};
-use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler, script};
 use crate::server::Context;
 use crate::server::connection::link::{CloseReason, Interrupt, Link};

@@ -10,7 +10,6 @@ use bytes::Bytes;
 
 use crate::access::quota::{OverQuota, Quota};
 use crate::command::declare::{CommandGroup, Flag, Role};
-use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler};
 use crate::server::connection::link::{CloseReason, Link};
 use crate::session::Session;

@@ -212,7 +212,7 @@ pub(crate) async fn pass_on(
     left: impl Future,
 ) {
     // All readers of a stream were told.
-    if statement.command.blocks.is_none_or(|blocks| blocks.key_type() == KeyType::Stream) {
+    if statement.command.blocks.is_none_or(|blocks| blocks.waits_for == KeyType::Stream) {
         return;
     }
     let _timed_out = tokio::time::timeout(PROMISE, left).await;

@@ -53,7 +53,7 @@ pub(super) async fn take(
         }
         has_data = !looks.iter().all(|look| matches!(look, Attempt::TimedOut));
         // XREADGROUP creates its consumer even if it finds nothing.
-        let is_stream = statement.command.blocks.is_some_and(|it| it.key_type() == KeyType::Stream);
+        let is_stream = statement.command.blocks.is_some_and(|it| it.waits_for == KeyType::Stream);
         if !(has_data || is_stream && statement.command.is_write()) {
             return Attempt::TimedOut;
         }

@@ -168,7 +168,7 @@ impl Link {
     /// Waits for a SWAPDB that is under way, and keeps the next one from starting.
     #[inline]
     pub(crate) async fn begin_work(&self) {
-        self.context.services.state().gate.enter(&self.client).await;
+        self.context.services.gate.enter(&self.client).await;
     }
 
     /// Chooses the limits on input and output.

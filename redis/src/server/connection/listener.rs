@@ -121,7 +121,7 @@ impl Server {
     /// Also serves the clients of a Unix socket.
     pub(crate) async fn listen_unix(&mut self, path: &Path) -> io::Result<()> {
         let mode =
-            u32::from_str_radix(self.context.settings.options().unixsocketperm, 8).unwrap_or(0o700);
+            u32::from_str_radix(self.context.settings.config.unixsocketperm, 8).unwrap_or(0o700);
         let socket = unix::Socket::open(path, mode, BACKLOG).await?;
         let (context, threads) = (Arc::clone(&self.context), Arc::clone(&self.threads));
         let stopped = self.stop.subscribe();

@@ -23,7 +23,6 @@ use crate::access::quota::LONGEST_RUN;
 use crate::command::Args;
 use crate::command::declare::{Merge, Role};
 use crate::command::server::check_flush;
-use crate::command::table::Declared;
 use crate::machine::LogCommand;
 use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::{CloseReason, Link};

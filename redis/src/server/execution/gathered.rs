@@ -11,7 +11,6 @@ use neokv_resp::Reply;
 use super::state::Writer;
 use crate::command::acl::check::ScriptUser;
 use crate::command::declare::Role;
-use crate::command::table::Declared;
 use crate::evaluate::groups::Requests;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement};

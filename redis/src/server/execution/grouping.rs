@@ -9,7 +9,6 @@ use super::gathered::{WriteAnswer, WritesInOrder};
 use super::state::Writer;
 use crate::command::declare::Scope;
 use crate::command::declare::keys::keys;
-use crate::command::table::Declared;
 use crate::evaluate::groups::{MAX_KEYS, MAX_REQUESTS};
 use crate::evaluate::{has_script, is_read_only};
 use crate::machine::LogCommand;
@@ -192,7 +191,7 @@ fn route<'r>(
 /// Whether a request may turn out to span Regions.
 #[inline]
 fn may_span(context: &Context, region: SlotRange, request: &LogCommand) -> bool {
-    let names_keys = || request.calls().any(|(it, _)| it.spec().unnamed_keys.is_some());
+    let names_keys = || request.calls().any(|(it, _)| it.unnamed_keys.is_some());
     let is_simple = || {
         matches!(request, LogCommand::Client { command, .. }
         if command.is_write() && command.keys.len() == 1)

@@ -14,7 +14,6 @@ use super::reads::{Reader, Routed, RoutedRead};
 use super::state::Permission;
 use crate::access::acl::User;
 use crate::command::CommandResult;
-use crate::command::table::Declared;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::leader::loads;
 use crate::server::leader::region_read::{Ran, RegionRead};
@@ -107,7 +106,7 @@ pub(crate) async fn read_after_load(
             let _meter = user.and_then(|_| context.services.tenants().meter(read.namespace));
             loads::look_ahead(link, |command, args| {
                 last += 1;
-                if user.is_none_or(|user| user.permissions.check(command.spec(), args).is_ok()) {
+                if user.is_none_or(|user| user.permissions.check(command, args).is_ok()) {
                     add(command, args);
                 }
             });

@@ -62,7 +62,7 @@ async fn count(context: &Arc<Context>, owner: u32) -> Option<(Facts, Activity)> 
     if context.is_disk_stalled() {
         return None;
     }
-    let turn = Arc::clone(&context.services.state().counting).lock_owned().await;
+    let turn = Arc::clone(&context.services.counting).lock_owned().await;
     let context = Arc::clone(context);
     let counting = neokv_raftstore::spawn_blocking(move || {
         let (_turn, _meter) = (turn, context.services.tenants().meter(owner));

@@ -9,7 +9,6 @@ use neokv_raftstore::task;
 
 use crate::catalog::functions::{self, Change, Function, Loaded};
 use crate::command::declare::{Role, SessionCx};
-use crate::command::table::Declared;
 use crate::command::{CommandResult, Handler, catalog, table};
 use crate::error::CommandError;
 use crate::server::Context;

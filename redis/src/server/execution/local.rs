@@ -11,7 +11,6 @@ use super::swap;
 use crate::catalog::indexes::Job;
 use crate::command::declare::{CommandGroup, Role, SessionCx};
 use crate::command::replication::WaitRequest;
-use crate::command::table::Declared;
 use crate::command::{Args, CommandResult, Handler, script, table};
 use crate::error::CommandError;
 use crate::peers::notice::Notice;

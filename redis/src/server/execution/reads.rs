@@ -35,7 +35,6 @@ use tokio::time::Instant;
 use super::scan_cursors::confine;
 use super::state::ReadState;
 use crate::command::declare::{Merge, ReadHandler, ReadMode, Role};
-use crate::command::table::Declared;
 use crate::command::{Args, Command, CommandResult};
 use crate::error::CommandError;
 use crate::keyspace::reply_limit::reply_bytes;
@@ -289,7 +288,7 @@ impl Reader<'_> {
                     return Outcome::Reply(result);
                 }
                 let reply = result.unwrap_or_else(|error| error_reply(&error));
-                let reply = command.spec().reshape(&reply, protocol).unwrap_or(reply);
+                let reply = command.reshape(&reply, protocol).unwrap_or(reply);
                 let before = buffer.len();
                 reply.write(protocol, &mut buffer);
                 let error = if let Reply::Error(text) = reply { Some(text.into()) } else { None };

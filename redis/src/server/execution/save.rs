@@ -21,7 +21,6 @@ use crate::access::schema::{LOADING, OPEN_NAMESPACE};
 use crate::command::admin::Shutdown;
 use crate::command::declare::Role;
 use crate::command::save::NOT_WHOLE;
-use crate::command::table::Declared;
 use crate::command::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::export::Export;

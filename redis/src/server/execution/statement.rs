@@ -7,7 +7,6 @@ use super::state::Writer;
 use super::writes;
 use crate::catalog::functions::Function;
 use crate::command::declare::Role;
-use crate::command::table::Declared;
 use crate::command::{Handler, function, script};
 use crate::error::CommandError;
 use crate::evaluate::Report;

@@ -34,7 +34,7 @@ pub(crate) async fn swap_databases(link: &Link, session: &Session, args: &Args) 
         return Ok(Reply::Ok);
     }
     link.client.end_work();
-    let outcome = match context.services.state().gate.close(&context.clients, SWAP_WAIT).await {
+    let outcome = match context.services.gate.close(&context.clients, SWAP_WAIT).await {
         None => Err(CommandError::custom(STILL_BUSY)),
         // It bypasses the log. CONFIG SET is a command too, so it has ended by now.
         Some(_) if context.services.feed().is_enabled() => Err(CommandError::custom(JOURNALED)),
@@ -44,7 +44,7 @@ pub(crate) async fn swap_databases(link: &Link, session: &Session, args: &Args) 
             let swapped = neokv_raftstore::spawn_blocking(move || databases.swap(&dir, indexes));
             let swapped = swapped.await.unwrap_or_else(|error| Err(error.into()));
             context.evaluator.interests().reset();
-            context.services.state().indexes.wake.notify_one();
+            context.services.indexes.wake.notify_one();
             context.services.tracking().lose(SlotRange::ALL);
             swapped.map(|()| Reply::Ok).map_err(|error| {
                 tracing::error!(%error, "failed to save the order of the databases");

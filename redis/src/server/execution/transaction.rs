@@ -37,7 +37,6 @@ use crate::command::declare::keys::keys;
 use crate::command::declare::{Flag, Role};
 use crate::command::script::{PlannedCache, takes_digest};
 use crate::command::shown::Excerpt;
-use crate::command::table::Declared;
 use crate::command::{Command, Handler, args, function, pubsub};
 use crate::keyspace::ReplyLimit;
 use crate::keyspace::reply_limit::reply_bytes;
@@ -344,7 +343,7 @@ async fn complete(
         if let Reply::Error(text) = &reply {
             stats.count_failure(&link.context.stats, call.position, text);
         }
-        all.push(call.command.spec().reshape(&reply, session.protocol).unwrap_or(reply));
+        all.push(call.command.reshape(&reply, session.protocol).unwrap_or(reply));
     }
     Ok(Reply::Array(all))
 }

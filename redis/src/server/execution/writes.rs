@@ -40,7 +40,6 @@ use super::grouping::{Plan, plan};
 use super::round::{self, ReplyRoom, RoundPart as _};
 use super::state::Writer;
 use crate::command::declare::Role;
-use crate::command::table::Declared;
 use crate::evaluate::is_read_only;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{Bounds, LogCommand};
@@ -345,7 +344,7 @@ fn fail_all(
     let (settings, topology) = (&writer.context.settings, &*writer.context.topology);
     match error {
         WriteError::Region(ProposeError::Unknown { .. }) => {
-            if settings.options().disconnect_on_unknown {
+            if settings.config.disconnect_on_unknown {
                 return Err(CloseReason::OutcomeUnknown);
             }
             called.extend(places);

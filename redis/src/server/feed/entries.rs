@@ -9,14 +9,16 @@ use neokv_resp::Reply;
 
 use crate::access::acl::Denial;
 use crate::access::databases::Databases;
-use crate::command::{CommandSpec, table};
+use crate::command::{Command, table};
 use crate::session::Session;
 
 /// A reply ends once the changes that were scanned for it weigh this much.
 const MAX_SCANNED: usize = 1 << 20;
 
 /// A client sees the keys for which it may run this.
-static DUMP: LazyLock<&CommandSpec> = LazyLock::new(|| table::spec_named(b"dump"));
+static DUMP: LazyLock<&Command> = LazyLock::new(|| {
+    table::lookup(b"dump").unwrap_or_else(|| unreachable!("DUMP is in the table of commands"))
+});
 
 /// The reply to one XREAD, while it is collected.
 pub(super) struct Entries {

@@ -21,7 +21,6 @@ use tokio::time::Instant;
 use super::loads::{self, Loaded};
 use super::proposal::Proposal;
 use super::{Leader, indexing};
-use crate::command::table::Declared;
 use crate::error::CommandError;
 use crate::machine::LogCommand;
 use crate::server::Context;

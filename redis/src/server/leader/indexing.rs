@@ -34,14 +34,14 @@ pub(crate) fn may_wait<'w>(
 
 fn is_behind(context: &Context) -> bool {
     let queue = context.engine.changed_keys();
-    let indexes = &context.services.state().indexes;
+    let indexes = &context.services.indexes;
     queue.has_backlog() || queue.len() > MIN_QUEUE_LIMIT && indexes.is_behind(queue.len())
 }
 
 /// Waits until the indexer has room for these writes, but not beyond `limit`.
 pub(crate) async fn wait(context: &Context, writes: &[Write<'_>], limit: Option<Instant>) {
     let queue = context.engine.changed_keys();
-    let indexes = &context.services.state().indexes;
+    let indexes = &context.services.indexes;
     let count = count_keys(writes, |namespace, key| queue.follows(namespace, key));
     if count == 0 {
         return;

@@ -68,7 +68,7 @@ impl Leader<'_> {
             return leader.attempt(descriptor, origin, statement, terms, limit).await;
         }
         assert!(!terms.takes, "an element would be lost with an interrupted wait");
-        let relays = &context.services.state().relays;
+        let relays = &context.services.relays;
         let waiting = async {
             match is_relayed {
                 true => leader.relay(relays, (descriptor, origin), statement, terms).await,

@@ -37,12 +37,6 @@ pub(crate) mod requests;
 #[cfg(test)]
 mod tests;
 
-/// The bytes of a forwarded command below format level 6.
-pub mod format {
-    pub use crate::peers::rpc::compat::format::{Answer, Request};
-    pub use crate::peers::rpc::{FormatError, Head, Kind, MOST_BYTES, Refusal};
-}
-
 use neokv_encoding::region::Descriptor;
 use neokv_resp::Protocol;
 

@@ -7,7 +7,6 @@ use neokv_raftstore::Attachments;
 use neokv_resp::Protocol;
 
 use crate::command::declare::Role;
-use crate::command::table::Declared;
 use crate::command::{Args, Handler, table};
 use crate::machine::{LogCommand, Statement, Transaction};
 use crate::peers::rpc::wait_end::End;
@@ -146,7 +145,7 @@ fn statement(namespace: u32, mut args: Vec<Bytes>) -> Result<Statement, Rejectio
         crate::catalog::functions::count_source(&mut args);
     }
     // A forwarded EVALSHA brings its own copy of the source, so it weighs what an EVAL does.
-    let with_source = command.spec().with_source.and_then(|it| table::lookup(it.as_bytes()));
+    let with_source = command.with_source.and_then(|it| table::lookup(it.as_bytes()));
     Ok(Statement { namespace, command: with_source.unwrap_or(command), args })
 }
 

@@ -12,10 +12,11 @@ use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_raftstore::transport::{Endpoint, Message, TransportError};
 use neokv_resp::{Protocol, Reply};
 
-use super::format::{Answer, Head, Kind, Refusal};
 use super::{NodeEndpoint, Origin};
 use crate::command::Args;
 use crate::node::{Deployment, Node};
+use crate::peers::rpc::compat::format::Answer;
+use crate::peers::rpc::{Head, Kind, Refusal};
 use crate::testing::client::{Client, text, texts};
 use crate::testing::cluster::{Cluster, Wires};
 use crate::testing::stores::settings;

@@ -47,9 +47,7 @@ use self::scope::SlotSet;
 pub use super::driver::RouteWait;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Merge, Role, Scope};
-use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler, scan};
-pub use crate::compat::routing::Route;
 use crate::peers::topology::{RegionInfo, Topology};
 use crate::server::Context;
 
@@ -226,7 +224,7 @@ pub(crate) fn needs_all_keys(command: &Command) -> bool {
 
 /// The lowest and the highest slot of the keys that a call's patterns may name.
 pub(crate) fn unnamed_slots(command: &Command, args: &Args) -> impl Iterator<Item = u16> + use<> {
-    let names_keys = command.spec().unnamed_keys.is_some_and(|denial| denial(args).is_some());
+    let names_keys = command.unnamed_keys.is_some_and(|denial| denial(args).is_some());
     let words = if names_keys { args } else { &[] };
     let prefixes = words.iter().filter_map(|it| it.get(..it.iter().position(|it| *it == b'*')?));
     let ranges = prefixes.map(|prefix| match neokv_encoding::slot::hash_tag(prefix) == prefix {

@@ -144,7 +144,7 @@ impl Request {
             Some(former) => Some(self.ask(former, (Kind::Info, Vec::new()), &search).await?),
             None => None,
         };
-        let shared = &self.context.services.state().indexes;
+        let shared = &self.context.services.indexes;
         let aliases =
             aliases::of(&self.context.schema.catalog().current(), self.owner(), &index.name);
         let facts = Facts {
@@ -178,12 +178,7 @@ impl Request {
         let table = ran.map_err(crashed)?;
         let owner = self.owner();
         let name = ((self.namespace, index.lineage), self.seed);
-        context.services.state().indexes.cursors.open(
-            name,
-            table.map_err(refusal)?,
-            owner,
-            self.protocol,
-        )
+        context.services.indexes.cursors.open(name, table.map_err(refusal)?, owner, self.protocol)
     }
 }
 

@@ -62,7 +62,7 @@ fn replace(
     for (id, bytes) in wanted.iter().filter(|(id, _)| !old.contains_key(id)) {
         // A later release may have created it. Its searches get the same error.
         let Ok(definition) = Definition::decode(bytes) else { continue };
-        let cache = &context.services.state().indexes.cache;
+        let cache = &context.services.indexes.cache;
         indexes.insert(*id, Arc::new(Index::create(*id, definition, cache, &batch)));
     }
     let prefixes = indexes.iter().flat_map(|((namespace, _), index)| {
@@ -76,7 +76,7 @@ fn replace(
 fn open_stored(context: &Context) -> Result<IndexMap> {
     let (rows, mut indexes) = (IndexRows(&context.engine), BTreeMap::new());
     for id in Index::list(&rows)? {
-        match Index::open(id, &context.services.state().indexes.cache, &rows) {
+        match Index::open(id, &context.services.indexes.cache, &rows) {
             Ok(index) => drop(indexes.insert(id, Arc::new(index))),
             Err(error @ Error::Storage(_)) => return Err(error),
             Err(error) => discard(&context.engine, id, &error)?,

@@ -52,7 +52,7 @@ pub(super) async fn delete_all(context: &Arc<Context>, index: IndexId) -> Result
             bytes = 0;
         }
     }
-    let _neglect = context.services.state().indexes.neglect(index);
+    let _neglect = context.services.indexes.neglect(index);
     delete(context, namespace, keys).await
 }
 

@@ -38,8 +38,8 @@ const MAX_QUEUE_LIMIT: usize = 32_768;
 
 /// Runs until `stop` changes or its sender is gone. A pass in progress ends first.
 pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) {
-    let shared = &context.services.state().indexes;
-    let pins = &context.services.state().search_pins;
+    let shared = &context.services.indexes;
+    let pins = &context.services.search_pins;
     let mut has_failed = false;
     let mut admitted_at = Instant::now();
     loop {
@@ -85,14 +85,14 @@ pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) 
 /// gives that one a turn; without one, any.
 pub(super) async fn view(context: &Arc<Context>, searched: Option<IndexId>) -> Result<Arc<View>> {
     let needed = context.engine.last_write();
-    let mut indexer = Arc::clone(&context.services.state().indexes.indexer).lock_owned().await;
+    let mut indexer = Arc::clone(&context.services.indexes.indexer).lock_owned().await;
     if let Some(view) = view_without_pass(context, &indexer, searched, needed) {
         return Ok(view);
     }
     let context = Arc::clone(context);
     let work = move || {
         let passed = pass(&context, &mut indexer, searched);
-        let shared = &context.services.state().indexes;
+        let shared = &context.services.indexes;
         if passed.is_err() {
             // Waiting would not help, and deletes may be what makes room on the disk.
             shared.queue_limit.store(usize::MAX, Ordering::Relaxed);
@@ -110,7 +110,7 @@ pub(super) async fn view(context: &Arc<Context>, searched: Option<IndexId>) -> R
 pub(super) async fn view_before_long_pass(context: &Context) -> Arc<View> {
     sleep(context.settings.config.write_timeout / 2).await;
     loop {
-        let before = context.services.state().indexes.before_pass.lock().upgrade();
+        let before = context.services.indexes.before_pass.lock().upgrade();
         if let Some(before) = before {
             // What was written since waits too.
             let mut queue = context.engine.changes_in(&context.engine.snapshot());
@@ -152,7 +152,7 @@ fn view_without_pass(
     }
     let backlog = queue.backlog();
     if backlog.is_empty() {
-        context.services.state().indexes.status.lock().current_at = Some(began);
+        context.services.indexes.status.lock().current_at = Some(began);
     }
     let rows = Arc::clone(&keys);
     let indexes = Arc::clone(&open.indexes);
@@ -169,7 +169,7 @@ fn needs_turn(indexes: &IndexMap, backlog: &Backlog, searched: Option<IndexId>) 
 
 fn pass(context: &Context, indexer: &mut Indexer, searched: Option<IndexId>) -> Result<Arc<View>> {
     let engine = &context.engine;
-    let shared = &context.services.state().indexes;
+    let shared = &context.services.indexes;
     // Put back only at the end, so that no half-updated index survives a failure.
     let mut open = match indexer.open.take() {
         Some(open) if open.is_current(context) => open,
@@ -262,7 +262,7 @@ fn status(indexes: &IndexMap) -> Status {
 fn note_backfills(context: &Context, indexes: &IndexMap) {
     let stale = indexes.values().filter(|index| index.stale_slots(0..SLOTS) > 0);
     let backfilling = (!indexes.is_empty()).then(|| stale.cloned().collect());
-    *context.services.state().indexes.backfilling.lock() = backfilling;
+    *context.services.indexes.backfilling.lock() = backfilling;
 }
 
 /// Whether the catalog has indexes, and every store reports its [`indexed_peers`].
@@ -281,7 +281,7 @@ pub(crate) fn indexed_peers(context: &Context) -> Vec<u64> {
     if queue.has_stale_slots() || queue.has_backlog() {
         return Vec::new();
     }
-    let backfilling = context.services.state().indexes.backfilling.lock().clone();
+    let backfilling = context.services.indexes.backfilling.lock().clone();
     let Some(backfilling) = backfilling else { return Vec::new() };
     let indexed = replicas.into_iter().filter(|(_, slots)| {
         let is_stale = |index: &Arc<Index>| index.stale_slots(slots.start..slots.end) > 0;

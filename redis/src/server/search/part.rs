@@ -111,7 +111,7 @@ pub(crate) async fn respond(context: &Arc<Context>, request: SearchPart) -> Resp
 /// The memory of one search of a stored namespace, from this store's budget.
 pub(super) fn memory(context: &Context, namespace: u32, max_bytes: u64) -> Memory {
     let owner = context.services.databases.owner(namespace);
-    context.services.state().indexes.memory(owner, max_bytes)
+    context.services.indexes.memory(owner, max_bytes)
 }
 
 /// Searches the Regions of a request. If it finds no memory, it tries again in its turn: searches
@@ -121,7 +121,7 @@ pub(super) async fn answer(
     request: Arc<SearchPart>,
 ) -> Result<Part, Failure> {
     let deadline = Instant::now() + Duration::from_millis(request.time_ms.into());
-    let queue = &context.services.state().indexes.memory_queue;
+    let queue = &context.services.indexes.memory_queue;
     let mut answer = answer_once(context, Arc::clone(&request)).await;
     while matches!(answer, Err(Failure::NoMemory)) && Instant::now() + MEMORY_PAUSE < deadline {
         sleep(MEMORY_PAUSE).await;
@@ -170,7 +170,7 @@ async fn take_pin(
     // Now, so that no Region is locked for a search that could not run.
     ready_index(context, request, &state.view, &state.regions)?;
     state.is_valid = pin.is_locked;
-    context.services.state().search_pins.keep((pin.coordinator, pin.number), state, deadline);
+    context.services.search_pins.keep((pin.coordinator, pin.number), state, deadline);
     Ok(Part::default())
 }
 
@@ -180,7 +180,7 @@ async fn search_pin(
     pin: SearchPin,
     deadline: Instant,
 ) -> Result<Part, Failure> {
-    let pins = &context.services.state().search_pins;
+    let pins = &context.services.search_pins;
     let id = (pin.coordinator, pin.number);
     let lost = || Failure::NotNow("a store has restarted, or its time is over".into());
     let mut state = pins.remove(id, pin.attempt).ok_or_else(lost)?;

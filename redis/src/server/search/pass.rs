@@ -268,7 +268,7 @@ impl Pass<'_> {
         should_pause: &dyn Fn() -> bool,
     ) -> Result<()> {
         let engine = &self.context.engine;
-        let worked_off = &self.context.services.state().indexes.worked_off;
+        let worked_off = &self.context.services.indexes.worked_off;
         let mut has_paused = false;
         for part @ (part_id, _) in parts {
             let mut resume = resume_at.remove(part_id);

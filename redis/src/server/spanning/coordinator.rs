@@ -94,7 +94,7 @@ pub(crate) async fn run(
             Err(NoRoute::NotYet(refusal))
         }
         Err(Failure::NoRoute(refused)) => Err(refused),
-        Err(Failure::Unknown) if !blocks && context.settings.options().disconnect_on_unknown => {
+        Err(Failure::Unknown) if !blocks && context.settings.config.disconnect_on_unknown => {
             return Err(CloseReason::OutcomeUnknown);
         }
         Err(Failure::Unknown) => {
@@ -180,7 +180,8 @@ async fn read_without_locks(group: &Group, all: &Participants) -> Option<Outcome
     if !only_reads || group.requests.has_watches() {
         return None;
     }
-    let (counts, group) = (group.context.services.state(), Arc::new(group.clone()));
+    let counts = &group.context.services;
+    let group = Arc::new(group.clone());
     let mut read = SpanningRead::new(all.clone());
     for _ in 0..READ_ATTEMPTS {
         match read.attempt(&group).await {

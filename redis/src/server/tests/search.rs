@@ -62,7 +62,7 @@ async fn the_progress_is_shown_during_a_long_pass() {
     let (locked, is_locked) = tokio::sync::oneshot::channel();
     let (release, released) = std::sync::mpsc::channel::<()>();
     let holder = std::thread::spawn(move || {
-        let _held = context.services.state().indexes.neglected.lock();
+        let _held = context.services.indexes.neglected.lock();
         locked.send(()).unwrap();
         released.recv().unwrap_err();
     });
@@ -192,7 +192,7 @@ async fn only_writes_of_indexed_keys_wait_for_the_indexer() {
     let (node, port, _dir) = standalone(1, &["--write-timeout=60s"]).await;
     let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
     client.check(&[CREATE, (COUNT, "[0]")]).await;
-    let indexes = &node.context().services.state().indexes;
+    let indexes = &node.context().services.indexes;
     let stalled = indexes.indexer.lock().await;
     fill(&mut client, MIN_QUEUE_LIMIT + 1).await;
     indexes.queue_limit.store(MIN_QUEUE_LIMIT, Ordering::Relaxed);
@@ -214,7 +214,7 @@ async fn a_stalled_indexer_delays_a_write_but_does_not_refuse_it() {
     let (node, port, _dir) = standalone(1, &["--write-timeout=10s"]).await;
     let mut client = Client::connect(port).await;
     client.check(&[CREATE, (COUNT, "[0]")]).await;
-    let indexes = &node.context().services.state().indexes;
+    let indexes = &node.context().services.indexes;
     let stalled = indexes.indexer.lock().await;
     fill(&mut client, MIN_QUEUE_LIMIT + 1).await;
     indexes.queue_limit.store(MIN_QUEUE_LIMIT, Ordering::Relaxed);
@@ -271,7 +271,7 @@ async fn a_restart_needs_no_backfill_and_a_corrupt_index_gets_one() {
     let mut client = Client::connect(node.serve().await.unwrap()).await;
     client.check(&[(COUNT, "[99]")]).await;
 
-    let indexer = node.context().services.state().indexes.indexer.lock().await;
+    let indexer = node.context().services.indexes.indexer.lock().await;
     let rows = Index::row_range(*indexer.open.as_ref().unwrap().indexes.keys().next().unwrap());
     drop(indexer);
     let mut batch = engine.log_batch();
@@ -301,7 +301,7 @@ async fn more_changes_than_the_queue_holds_need_no_backfill() {
 
     // As in a replay, neither the indexer's task nor flow control runs.
     let node = Node::open(settings(&dir, PATIENT), Deployment::standalone(1)).await.unwrap();
-    node.context().services.state().indexes.queue_limit.store(usize::MAX, Ordering::Relaxed);
+    node.context().services.indexes.queue_limit.store(usize::MAX, Ordering::Relaxed);
     let (mut pipeline, _socket) = super::connect(node.context()).await;
     let writes = Vec::from_iter((0..10_000).map(|it| format!("HSET d:{it:0800} t x")));
     for writes in Vec::from_iter(writes.iter().map(String::as_str)).chunks(100) {
@@ -338,7 +338,7 @@ async fn a_backlog_slows_only_its_own_writers_and_may_become_a_backfill() {
     let (node, port, _dir) = standalone(1, PATIENT).await;
     let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
     client.check(&[CREATE, (COUNT, "[0]")]).await;
-    let (engine, indexes) = (&node.context().engine, &node.context().services.state().indexes);
+    let (engine, indexes) = (&node.context().engine, &node.context().services.indexes);
     let keys = [UserKey::new(0, "d:1".into())];
 
     let stalled = indexes.indexer.lock().await;

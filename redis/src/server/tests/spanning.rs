@@ -161,8 +161,7 @@ async fn large_values_come_in_pages_and_read_as_in_one_region() {
 async fn a_read_never_sees_a_write_without_the_one_before_it() {
     let (cluster, is_done) = (cluster().await, AtomicBool::new(false));
     let (mut writer, mut reader) = (cluster.client(2).await, cluster.client(1).await);
-    let conflicts =
-        || cluster.context(1).services.state().spanning_conflicts.load(Ordering::Relaxed);
+    let conflicts = || cluster.context(1).services.spanning_conflicts.load(Ordering::Relaxed);
     // It reads the key that is written first, takes its time, and only then names the other.
     let script = "EVAL_RO \"local first = redis.call('strlen', KEYS[2]) for i = 1, 3e5 do end \
         return first - redis.call('strlen', 'key:3')\" 2 key:0 key:1";

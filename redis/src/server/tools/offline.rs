@@ -15,7 +15,6 @@ use crate::keyspace::CursorTable;
 use crate::machine::{Bounds, Draft, RedisMachine, Statement};
 
 /// One Region with all slots, and without a log.
-#[doc(hidden)]
 pub struct Offline<'e> {
     /// Holds the rows of a backup.
     pub engine: &'e Engine,

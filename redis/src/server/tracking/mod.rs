@@ -26,7 +26,6 @@ use crate::clients::invalidations::Invalidation;
 use crate::command::connection::tracking::{NO_TARGET, Request};
 use crate::command::declare::Role;
 use crate::command::declare::keys::keys;
-use crate::command::table::Declared;
 use crate::command::{Args, Command, CommandResult, Handler};
 use crate::error::CommandError;
 use crate::session::Session;

@@ -24,7 +24,6 @@ pub(crate) use self::readiness::Readiness;
 pub(crate) use self::saves::{SaveStatus, Saves};
 pub(crate) use self::slow_log::CommandLog;
 pub(crate) use self::spikes::Spikes;
-use super::shared::State;
 use crate::process::budget::Shares;
 
 /// What logs show in place of a secret.
@@ -45,22 +44,19 @@ pub struct Admin {
     pub(crate) keyspace: KeyspaceStats,
     pub(crate) readiness: Readiness,
     pub(crate) saves: Saves,
-    /// Here because this is the only part of `Services` that can grow.
-    pub(super) state: State,
     /// Notified by SHUTDOWN. Whoever runs the node stops it then.
     pub shutdown: Notify,
 }
 
 impl Admin {
     /// With the default thresholds. The three logs divide one share of the memory.
-    pub(crate) fn new(shares: &Shares, state: State, is_protected_mode: bool) -> Admin {
+    pub(crate) fn new(shares: &Shares, is_protected_mode: bool) -> Admin {
         let eighth = shares.slow_log / 8;
         Admin {
             slow_log: CommandLog::new(6 * eighth, Some(10_000)),
             large_requests: CommandLog::new(eighth, None),
             large_replies: CommandLog::new(eighth, None),
             is_protected_mode: Arc::new(is_protected_mode.into()),
-            state,
             ..Admin::default()
         }
     }

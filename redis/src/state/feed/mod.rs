@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::cache::{Fetch, PageCache};
 pub(crate) use self::status::{Frontier, Part, Status};
-use crate::config::{OptionValue, Options};
+use crate::config::{Config, OptionValue};
 
 /// The options that CONFIG SET can change.
 pub(crate) const RETENTION: &str = "journal-retention";
@@ -78,9 +78,9 @@ impl Feed {
     }
 
     /// Takes the options that the process was started with.
-    pub(crate) fn configure_from(&self, options: &Options) {
-        self.configure(RETENTION, &OptionValue::Time(options.journal_retention));
-        self.configure(SIZE, &OptionValue::Number(options.journal_size));
+    pub(crate) fn configure_from(&self, config: &Config) {
+        self.configure(RETENTION, &OptionValue::Time(config.journal_retention));
+        self.configure(SIZE, &OptionValue::Number(config.journal_size));
     }
 
     /// Takes the value of an option, if it is one of the journal.

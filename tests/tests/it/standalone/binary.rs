@@ -325,7 +325,7 @@ fn every_metric_exists_from_the_start_and_survives_a_reset() {
     let address = format!("127.0.0.1:{port}");
     let server = Server::neokv(&["--metrics-bind", &address]).unwrap();
     let page = http(port, "/metrics");
-    for metric in neokv_redis::metrics::declared() {
+    for metric in neokv_redis::node::metrics::tables().into_iter().flat_map(|(_, table)| table) {
         let has = |after: char| page.contains(&format!("\n{}{after}", metric.name));
         assert!(has(' ') || has('{'), "{} is missing", metric.name);
     }

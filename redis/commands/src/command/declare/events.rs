@@ -1,8 +1,8 @@
 //! The keyspace events of a write, as its row derives them from the reply and the changed keys.
 //!
-//! A row says `+events: |it| it.if_counted('l', "lpush")`, with the letter of the event's class in
-//! `notify-keyspace-events`. The events `new`, `del` and `expired` follow from what the keys were
-//! before. None of this runs in apply, or while notifications are off.
+//! A row says `events: Some(|it| it.if_counted('l', "lpush"))`, with the letter of the event's
+//! class in `notify-keyspace-events`. The events `new`, `del` and `expired` follow from what the
+//! keys were before. None of this runs in apply, or while notifications are off.
 
 use std::collections::{HashMap, HashSet};
 
@@ -12,7 +12,7 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::{KeyType, decode_deadlines};
 use neokv_resp::Reply;
 
-use super::{Command, CommandGroup, CommandSpec};
+use super::{Command, CommandGroup};
 use crate::command::Args;
 use crate::keyspace::View;
 
@@ -32,13 +32,13 @@ enum Presence {
 
 /// The keys that a write names, before it runs.
 pub(crate) struct Before {
-    spec: &'static CommandSpec,
+    command: &'static Command,
     named: Vec<UserKey>,
     /// A key is live from its first event on.
     presence: HashMap<Bytes, Presence>,
     /// Of a stream command, the length of its stream.
     length: u64,
-    /// The keys that lack the part of which the row's `+has_part` tells.
+    /// The keys that lack the part of which the row's `has_part` tells.
     lacking: Vec<UserKey>,
 }
 
@@ -54,7 +54,7 @@ pub struct Events<'a> {
     pub(crate) has_signals: bool,
     /// The hash fields that it has removed or replaced because their time had come.
     pub(crate) expired_fields: u64,
-    /// The keys in which it has created the part of `+has_part`, each once.
+    /// The keys in which it has created the part of `has_part`, each once.
     created: Vec<UserKey>,
     view: View<'a>,
     before: Before,
@@ -62,11 +62,10 @@ pub struct Events<'a> {
 }
 
 impl Before {
-    /// Reads the `keys` of a call, whose row is `spec`.
+    /// Reads the `keys` of a call.
     pub(crate) fn read<'k>(
         view: &View<'_>,
-        command: &Command,
-        spec: &'static CommandSpec,
+        command: &'static Command,
         args: &Args,
         keys: impl Iterator<Item = &'k Bytes>,
     ) -> Before {
@@ -74,9 +73,9 @@ impl Before {
         let presence = named.iter().map(|it| (it.key.clone(), presence(view, it))).collect();
         let stream = named.first().filter(|_| command.group == CommandGroup::Stream);
         let length = stream.map_or(0, |key| stream_length(view, key));
-        let lacks = |it: &&UserKey| spec.has_part.is_some_and(|has| !has(view, &it.key, args));
+        let lacks = |it: &&UserKey| command.has_part.is_some_and(|has| !has(view, &it.key, args));
         let lacking = named.iter().filter(lacks).cloned().collect();
-        Before { spec, named, presence, length, lacking }
+        Before { command, named, presence, length, lacking }
     }
 
     /// The events of the call, which has left `view` with these changes and signals.
@@ -88,9 +87,9 @@ impl Before {
         (changes, signals, expired_fields): (&[UserKey], &[UserKey], u64),
     ) -> Vec<Event> {
         let Some(key) = self.named.first().cloned() else { return Vec::new() };
-        let spec = self.spec;
+        let command = self.command;
         let (mut created, mut seen) = (std::mem::take(&mut self.lacking), HashSet::new());
-        let has_part = |key: &Bytes| spec.has_part.is_some_and(|it| it(&view, key, args));
+        let has_part = |key: &Bytes| command.has_part.is_some_and(|it| it(&view, key, args));
         created.retain(|it| has_part(&it.key) && seen.insert(it.key.clone()));
         let mut seen = HashSet::new();
         let changed = changes.iter().filter(|it| seen.insert((it.namespace, &it.key))).collect();
@@ -119,7 +118,7 @@ impl Before {
                 it.list.extend(events.iter().map(|(class, name)| (*class, *name, key.clone())));
             }
         }
-        spec.events.inspect(|declared| declared(&mut it));
+        command.events.inspect(|declared| declared(&mut it));
         it.list
     }
 }
@@ -152,7 +151,7 @@ impl Events<'_> {
         self.changed.clone().into_iter().for_each(|key| self.add_stored(class, event, key));
     }
 
-    /// For each key in which the write has created the part of `+has_part`.
+    /// For each key in which the write has created the part of `has_part`.
     pub(crate) fn each_created(&mut self, class: char, event: &'static str) {
         std::mem::take(&mut self.created).iter().for_each(|key| self.push(class, event, key));
     }

@@ -11,7 +11,7 @@
 //! | `but_last(…)` | every word but the last |
 //! | `option("STORE", 6, …)` | the word after this option, which is searched from this index |
 //! | `streams(1, …)` | the first half of the words after `STREAMS` |
-//! | `unknown(…)` | those that the row's `+find_keys` returns; without it only the data tells, and the handler checks that they are in its Region |
+//! | `unknown(…)` | those that the row's `find_keys` returns; without it only the data tells, and the handler checks that they are in its Region |
 //!
 //! A command may have several specifications (`SUNIONSTORE destination key …`): the first flag of
 //! each says how the keys are used, the others what for.
@@ -23,7 +23,6 @@ use neokv_resp::parse_integer;
 use crate::command::Args;
 use crate::command::args::is;
 pub use crate::command::call_keys::keys;
-#[doc(hidden)]
 pub use crate::command::call_keys::retain_awaited;
 
 /// What a command does with keys.
@@ -114,7 +113,7 @@ impl KeySpec {
         KeySpec { note, ..self }
     }
 
-    /// Like [`KeySpec::indexes`], but without a row's `+find_keys`.
+    /// Like [`KeySpec::indexes`], but without a row's `find_keys`.
     pub(crate) fn declared_indexes(self, args: &Args) -> impl Iterator<Item = usize> + use<> {
         let (start, end, step) = self.bounds(args).unwrap_or((0, 0, 1));
         (start..end).step_by(step)
@@ -285,7 +284,7 @@ mod tests {
         const TABLE: &[crate::command::Command] = crate::commands! { String;
             "counted-pairs", -4, Container, [], "7.0.0", "O(1)", "Take counted pairs.",
                 keys: &[unknown(&[Ow])],
-                +find_keys: |args| Some((2..2 + 2 * usize::from(args.get(1)?[0] - b'0'), 2));
+                find_keys: Some(|args| Some((2..2 + 2 * usize::from(args.get(1)?[0] - b'0'), 2)));
         };
         let found = |line| keys(TABLE[0].keys, &split(line)).cloned().collect::<Vec<_>>();
         assert_eq!(found("Counted-Pairs 2 a 1 b 2 EX 10"), ["a", "b"]);

@@ -5,7 +5,7 @@
 //! does; whatever else applies follows by name:
 //!
 //! ```ignore
-//! const SPECS: &[CommandSpec] = specs! { String;
+//! const COMMANDS: &[Command] = commands! { String;
 //!     "strlen", 2, Read(strlen, Latest), [ReadOnly Fast], "2.2.0", "O(1)",
 //!         "Measure a string in bytes; 0 if the key is missing.",
 //!         keys: &[one(&[Ro])],
@@ -13,15 +13,11 @@
 //! };
 //! ```
 //!
-//! Another program passes the same rows to [`commands!`], which makes a `&[Command]`.
-//!
 //! Summary, cost, history and HELP lines describe this server, and are never copied from Redis. A
 //! summary is one imperative sentence; a cost starts with its formula: `O(N) for N keys`.
 //!
-//! Fields that begin with `+` come last: the keyspace events of a write, the roles in which the
-//! server treats a command specially, and the others of `CommandSpec`. No code asks for a
-//! command's name. A table that begins `Stream, level: APPLICATIONS;` gives all its rows that
-//! level.
+//! No code asks for a command's name: where the server treats one specially, its row gives it a
+//! [`Role`]. A table that begins `Stream, level: APPLICATIONS;` gives all its rows that level.
 //!
 //! Everything else follows from the row: the arity check, the keys (and with them slot, Region,
 //! CROSSSLOT), whether the command goes through the log, on which threads it runs, and what
@@ -39,31 +35,27 @@ pub(crate) mod events;
 mod groups;
 pub mod keys;
 pub(crate) mod reads;
-mod spec;
+mod role;
+mod row;
 
 use std::any::Any;
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_encoding::metadata::KeyType;
 use neokv_resp::Reply;
 
 pub use self::argument::Argument;
-#[doc(hidden)]
 pub use self::events::{Event, Events};
 pub use self::groups::{CommandGroup, Flag};
 pub use self::keys::{KeyFlag, KeySpec};
-#[doc(hidden)]
 pub use self::reads::{ReadRule, Reads};
-#[doc(hidden)]
-pub use self::spec::{CommandSpec, KeyFinder, Role};
+pub use self::role::Role;
+pub use self::row::{Command, KeyFinder};
 use super::{Args, CommandResult};
 pub use crate::commands;
-#[doc(hidden)]
-pub use crate::compat::tables::register;
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
-#[doc(hidden)]
-pub use crate::specs;
 
 /// The code of a command, by the state that it works on.
 #[derive(Clone, Copy)]
@@ -178,10 +170,9 @@ pub enum Answers {
 /// then parks the command, and runs it again whenever one of the keys of its first key
 /// specification changes.
 #[derive(Clone, Copy)]
-#[allow(deprecated, reason = "the released type of a field")]
 pub struct Blocks {
     /// The type of key that can end the wait.
-    pub waits_for: neokv_encoding::metadata::DataType,
+    pub waits_for: KeyType,
     /// How long this call may wait; zero is forever. `None` if it does not wait, or if its
     /// arguments are invalid: the handler reports that.
     pub timeout: fn(&Args) -> Option<Duration>,
@@ -189,6 +180,13 @@ pub struct Blocks {
     pub resolve: Option<Resolve>,
     /// The command that puts back what a reply holds, if the client has disconnected before it.
     pub undo: Option<Undo>,
+}
+
+impl Blocks {
+    /// Waits for a key of this type.
+    pub(crate) const fn new(waits_for: KeyType, timeout: fn(&Args) -> Option<Duration>) -> Blocks {
+        Blocks { waits_for, timeout, resolve: None, undo: None }
+    }
 }
 
 /// Returns the arguments with which a command waits.
@@ -201,173 +199,6 @@ pub type FindArgument = fn(&Args) -> Option<usize>;
 /// What a version of Redis changed: the version and the change.
 pub type Change = (&'static str, &'static str);
 
-/// One command, declared.
-pub struct Command {
-    /// Its name in lower case; of a subcommand, container and subcommand: `config|get`.
-    pub name: &'static str,
-    /// Number of words including the name; negative: at least that many.
-    pub arity: i32,
-    /// Its code.
-    pub handler: Handler,
-    /// Its properties.
-    pub flags: &'static [Flag],
-    /// The version of Redis that introduced it.
-    pub since: &'static str,
-    /// What it costs.
-    pub complexity: &'static str,
-    /// What it does, in one sentence.
-    pub summary: &'static str,
-    /// The documentation's group.
-    pub group: CommandGroup,
-    /// Where its keys are.
-    pub keys: &'static [KeySpec],
-    /// Which Regions it concerns, where that does not follow from keys and handler.
-    pub scope: Option<Scope>,
-    /// Of a write: what it answers with.
-    pub answers: Answers,
-    /// The format level from which it may be used ([`neokv_encoding::level`]). A command that
-    /// another store may have to run has the level of the release that adds it.
-    pub level: u32,
-    /// How it waits for data, if it does.
-    pub blocks: Option<Blocks>,
-    /// Finds the argument that names another database. The server checks and translates it.
-    pub database: Option<FindArgument>,
-    /// The grammar of its words.
-    pub arguments: &'static [Argument],
-    /// What later versions of Redis changed.
-    pub history: &'static [Change],
-    /// The version of Redis that deprecated it, and what to use instead.
-    pub deprecated: Option<(&'static str, &'static str)>,
-    /// Hints for clients and proxies.
-    pub tips: &'static [&'static str],
-    /// ACL categories that do not follow from flags and group.
-    pub categories: &'static [&'static str],
-    /// The commands of a container.
-    pub subcommands: &'static [Command],
-    /// Of a subcommand: its lines in its container's HELP.
-    pub help: &'static [&'static str],
-}
-
-impl Command {
-    /// What a row leaves out.
-    pub const fn of(group: CommandGroup) -> Command {
-        Command {
-            name: "",
-            arity: 0,
-            handler: Handler::Container,
-            flags: &[],
-            since: "",
-            complexity: "",
-            summary: "",
-            group,
-            keys: &[],
-            scope: None,
-            answers: Answers::Status,
-            level: neokv_encoding::level::BASE,
-            blocks: None,
-            database: None,
-            arguments: &[],
-            history: &[],
-            deprecated: None,
-            tips: &[],
-            categories: &[],
-            subcommands: &[],
-            help: &[],
-        }
-    }
-
-    /// Checks that the command may be used at a format level.
-    ///
-    /// # Errors
-    /// The reply that refuses it.
-    pub fn check_level(&self, active: u32) -> Result<(), CommandError> {
-        if self.level <= active {
-            return Ok(());
-        }
-        Err(CommandError::below_level(self.name, self.level, active))
-    }
-
-    /// Whether the command has the property `flag`.
-    #[must_use]
-    pub fn has(&self, flag: Flag) -> bool {
-        self.flags.contains(&flag)
-    }
-
-    /// Whether it is one of the commands of a container.
-    #[must_use]
-    pub fn is_subcommand(&self) -> bool {
-        self.name.contains('|')
-    }
-
-    /// Of a subcommand, the word that calls it; the name otherwise.
-    #[must_use]
-    pub fn word(&self) -> &'static str {
-        self.name.split_once('|').map_or(self.name, |(_, word)| word)
-    }
-
-    /// The first word of a call: its name, or that of its container.
-    #[must_use]
-    pub fn first_word(&self) -> &'static str {
-        self.name.split_once('|').map_or(self.name, |(container, _)| container)
-    }
-
-    /// Checks the number of words against the arity.
-    ///
-    /// # Errors
-    /// [`CommandError::WrongArity`].
-    pub fn check_arity(&self, args: &Args) -> Result<(), CommandError> {
-        let least = usize::try_from(self.arity.unsigned_abs()).unwrap_or(usize::MAX);
-        let fits = if self.arity < 0 { args.len() >= least } else { args.len() == least };
-        if fits { Ok(()) } else { Err(CommandError::WrongArity(self.name)) }
-    }
-
-    /// The code of a write; `None` for everything else.
-    #[must_use]
-    pub fn write_handler(&self) -> Option<WriteHandler> {
-        match self.handler {
-            Handler::Write(handler) | Handler::WriteAlone(handler) => Some(handler),
-            Handler::Read(..) | Handler::Session(_) | Handler::Container | Handler::Evaluated => {
-                None
-            }
-        }
-    }
-
-    /// Whether the command changes the keyspace and therefore goes through the log.
-    #[must_use]
-    pub fn is_write(&self) -> bool {
-        self.write_handler().is_some()
-    }
-
-    /// Whether the command must be the only one of its log entry.
-    #[must_use]
-    pub fn is_alone(&self) -> bool {
-        matches!(self.handler, Handler::WriteAlone(_))
-    }
-
-    /// Whether the reply of a write with these arguments may be as large as what is stored.
-    #[must_use]
-    pub fn answers_stored(&self, args: &Args) -> bool {
-        match self.answers {
-            Answers::Status => false,
-            Answers::Stored => true,
-            // A key or a value that is this word only makes the write wait for room.
-            Answers::StoredWith(word) => {
-                args.iter().skip(1).any(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
-            }
-        }
-    }
-
-    /// Which Regions the command concerns.
-    #[must_use]
-    pub fn scope(&self) -> Scope {
-        match (self.scope, self.handler) {
-            (Some(scope), _) => scope,
-            (None, Handler::Session(_) | Handler::Container) => Scope::Server,
-            (None, _) => Scope::Keys,
-        }
-    }
-}
-
 /// The words that a row may use without a path.
 pub mod words {
     pub use neokv_encoding::level::APPLICATIONS;
@@ -376,7 +207,9 @@ pub mod words {
     pub use super::CommandGroup;
     pub use super::Handler::{Container, Evaluated, Read, Session, Write, WriteAlone};
     pub use super::ReadMode::{Blocking, Budgeted, Latest, Snapshot};
+    pub use super::Role::*;
     pub use super::Scope::{EveryRegion, Slot};
     pub use super::argument::words::*;
     pub use super::keys::words::*;
+    pub use crate::keyspace::journal::Rule;
 }

@@ -4,7 +4,7 @@
 //! Where that is wrong, its row has a rule:
 //!
 //! ```ignore
-//! +reads: |it| it.named(2, 2);    // HSET key field value [field value ...]
+//! reads: Some(|it| it.named(2, 2));    // HSET key field value [field value ...]
 //! ```
 //!
 //! A rule gets unchecked words, and keys of any type. Its errors are ignored, and the loader's

@@ -16,8 +16,8 @@ use neokv_encoding::metadata::KeyType;
 use neokv_resp::Reply;
 
 use crate::command::declare::keys::FindKeys;
-use crate::command::declare::{KeySpec, specs};
-use crate::command::{Args, CommandResult, CommandSpec, args};
+use crate::command::declare::{KeySpec, commands};
+use crate::command::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::Tx;
 use crate::number;
@@ -26,12 +26,12 @@ pub(crate) const NAME: &str = "jsonsplice";
 const ALL: &str = "all";
 
 /// The commands that only the leader proposes.
-pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
     "jsonsplice", -1, Write(jsonsplice), [Write], "7.2.0", "O(N) for documents of N bytes",
         "Replace bytes of JSON documents.",
         keys: &[KeySpec { find: FindKeys::ToLast { step: 5 }, ..one(&[Rw, Update]) }],
-        +overwrites: |args| args.iter().skip(4).step_by(5).all(|length| length == ALL),
-        +reads: |it| it.all();
+        overwrites: Some(|args| args.iter().skip(4).step_by(5).all(|length| length == ALL)),
+        reads: Some(|it| it.all());
 };
 
 /// One change to the text of a document.

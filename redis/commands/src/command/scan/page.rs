@@ -24,8 +24,6 @@ use neokv_resp::Reply;
 use crate::command::declare::Argument;
 use crate::command::declare::argument::words::{KEY, integer, pattern};
 use crate::command::{Args, CommandResult, args};
-#[expect(deprecated, reason = "the released path")]
-pub use crate::compat::collection::{collection_page, scan_collection};
 use crate::error::CommandError;
 use crate::keyspace::cursor_table::{CursorForm, CursorMeaning, Order, Owner};
 use crate::keyspace::glob::Pattern;

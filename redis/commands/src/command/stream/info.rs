@@ -8,8 +8,8 @@ use super::open_stream::{OpenStream, counted_id, id_reply};
 use super::parse::{self, ALL};
 use super::reads;
 use crate::command::args::{self, is};
-use crate::command::declare::specs;
-use crate::command::{Args, CommandResult, CommandSpec};
+use crate::command::declare::commands;
+use crate::command::{Args, Command, CommandResult};
 use crate::error::CommandError;
 use crate::keyspace::{ReplyLimit, View};
 use crate::number;
@@ -20,7 +20,7 @@ const DEFAULT_COUNT: u64 = 10;
 /// Stands for the times of a consumer that has never got an entry.
 const NEVER: Reply = Reply::Integer(-1);
 
-pub(super) const SUBCOMMANDS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
+pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream, level: APPLICATIONS;
     "xinfo|stream", -3, Read(stream, Budgeted), [ReadOnly], "5.0.0", "O(1) per item returned",
         "Describe a stream; with FULL, also its entries, groups and consumers.",
         keys: &[at(2, &[Ro, Access])],
@@ -34,14 +34,14 @@ pub(super) const SUBCOMMANDS: &[CommandSpec] = specs! { Stream, level: APPLICATI
             "STREAM key [FULL [COUNT count]]",
             "    Describes the stream. FULL adds entries, groups and consumers.",
         ],
-        +reads: reads::summary;
+        reads: Some(reads::summary);
     "xinfo|groups", 3, Read(groups, Budgeted), [ReadOnly], "5.0.0", "O(1) per group",
         "Describe each consumer group of a stream, including its lag.",
         keys: &[at(2, &[Ro, Access])],
         arguments: &[KEY],
         history: &[("7.0.0", "Also reports `entries-read` and `lag`.")],
         help: &["GROUPS key", "    Describes each group of the stream."],
-        +reads: reads::summary;
+        reads: Some(reads::summary);
     "xinfo|consumers", 4, Read(consumers, Budgeted), [ReadOnly], "5.0.0", "O(1) per consumer",
         "Describe each consumer of a group: its pending count and idle time.",
         keys: &[at(2, &[Ro, Access])],
@@ -49,7 +49,7 @@ pub(super) const SUBCOMMANDS: &[CommandSpec] = specs! { Stream, level: APPLICATI
         history: &[("7.2.0", "`idle` also counts attempts; `inactive` counts from a success.")],
         tips: &["nondeterministic_output"],
         help: &["CONSUMERS key group", "    Describes each consumer of the group."],
-        +reads: |it| reads::group(it, None);
+        reads: Some(|it| reads::group(it, None));
     "xinfo|help", 2, Read(super::help, Latest), [Loading Stale], "5.0.0", "O(1)",
         "List the subcommands of XINFO.",
         scope: Some(Slot(|_| None));

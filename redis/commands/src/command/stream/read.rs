@@ -130,7 +130,6 @@ impl<'a> Request<'a> {
 }
 
 /// The COUNT, the timeout and the ID of an XREAD; `None` if it names several streams.
-#[doc(hidden)]
 pub fn single_xread(args: &Args) -> Result<Option<(u64, Option<Duration>, Bytes)>, CommandError> {
     let Request { count, timeout, ids, .. } = Request::parse(args, false)?;
     Ok(if let [id] = ids { Some((count, timeout, id.clone())) } else { None })
@@ -175,7 +174,6 @@ fn resolve(view: &View<'_>, args: &Args) -> Result<Vec<Bytes>, CommandError> {
 }
 
 /// What a blocked XREAD or XREADGROUP waits for.
-#[doc(hidden)]
 #[derive(Debug, PartialEq, Eq)]
 pub enum Awaited<'a> {
     /// Entries after these IDs, one for each key.
@@ -185,7 +183,6 @@ pub enum Awaited<'a> {
 }
 
 /// Tells what the arguments of a blocked command wait for, once each `$` is replaced.
-#[doc(hidden)]
 pub fn awaited(args: &Args) -> Awaited<'_> {
     // A command with invalid arguments does not block.
     let request = Request::parse(args, true).unwrap_or_default();
@@ -195,7 +192,6 @@ pub fn awaited(args: &Args) -> Awaited<'_> {
 
 /// How long until an XREADGROUP that has found nothing may find an entry to claim; `None` without
 /// CLAIM. No write announces that, so the command must then run again.
-#[doc(hidden)]
 pub fn until_claimable(view: &View<'_>, args: &Args) -> Result<Option<Duration>, CommandError> {
     let request = Request::parse(args, true)?;
     let Some((min_idle_ms, (name, _))) = request.min_idle_ms.zip(request.reader) else {

@@ -11,8 +11,8 @@ use neokv_resp::Reply;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::{holds, key, length};
-use crate::command::declare::{KeyFlag, specs};
-use crate::command::{Args, CommandResult, CommandSpec, args};
+use crate::command::declare::{KeyFlag, commands};
+use crate::command::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Blob, Tx, View};
 
@@ -20,7 +20,7 @@ use crate::keyspace::{Blob, Tx, View};
 const DIGITS: usize = 16;
 
 /// DELEX and DIGEST.
-pub(crate) const SPECS: &[CommandSpec] = specs! { String, level: level::REDIS_8;
+pub(crate) const COMMANDS: &[Command] = commands! { String, level: level::REDIS_8;
     "delex", -2, Write(delex), [Write Fast], "8.4.0", "O(N) for N bytes compared or hashed",
         "Delete a key, optionally only if its string or that string's digest passes a comparison.",
         keys: &[one(&[Rw, Delete, Variable])],
@@ -28,9 +28,9 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String, level: level::REDIS_8;
             string("value").after("IFEQ"), string("other-value").after("IFNE"),
             string("digest").after("IFDEQ"), string("other-digest").after("IFDNE")
         ]).optional()],
-        +events: |it| it.each_stored('g', "del"),
-        +key_flags: delex_key_flags,
-        +reads: |it| it.word(2).and_then(|_| it.all());
+        events: Some(|it| it.each_stored('g', "del")),
+        key_flags: Some(delex_key_flags),
+        reads: Some(|it| it.word(2).and_then(|_| it.all()));
     "digest", 2, Read(digest, Budgeted), [ReadOnly Fast], "8.4.0", "O(N) for a string of N bytes",
         "Return the 64-bit XXH3 hash of a string in hexadecimal, or nil if the key is missing.",
         keys: &[one(&[Ro, Access])],

@@ -6,13 +6,13 @@ use neokv_encoding::level;
 use neokv_resp::{Reply, parse_integer};
 
 use super::{SetOptions, store};
-use crate::command::declare::{Events, specs};
-use crate::command::{Args, CommandResult, CommandSpec, args};
+use crate::command::declare::{Events, commands};
+use crate::command::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::Tx;
 
 /// MSETEX.
-pub(crate) const SPECS: &[CommandSpec] = specs! { String, level: level::CORRECTIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { String, level: level::CORRECTIONS;
     "msetex", -4, Write(msetex), [Write DenyOom], "9.1.0", "O(N) for N keys",
         "Write several strings with one expiry, optionally only if none or all of the keys exist.",
         keys: &[unknown(&[Ow, Update]).note("`numkeys` counts the pairs of a key and a value.")],
@@ -25,8 +25,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String, level: level::CORRECTI
                 unix_time("unix-time-milliseconds").after("PXAT"), token("KEEPTTL")
             ]).optional()
         ],
-        +events: events,
-        +find_keys: |args| Some((pair_indexes(args).ok()?, 2));
+        events: Some(events),
+        find_keys: Some(|args| Some((pair_indexes(args).ok()?, 2)));
 };
 
 /// Where the keys and values are, according to `numkeys`.

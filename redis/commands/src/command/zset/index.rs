@@ -11,8 +11,8 @@ use neokv_encoding::level::{RANK_INDEX, UNIFORM_DRAWS};
 use neokv_encoding::rank::Shape;
 use neokv_resp::Reply;
 
-use crate::command::declare::specs;
-use crate::command::{Args, CommandResult, CommandSpec, args};
+use crate::command::declare::commands;
+use crate::command::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
 use crate::number;
@@ -30,17 +30,16 @@ const MAX_DRAW_STEP_ROWS: u64 = 1 << 20;
 const BUILD: &str = "zbuildindex";
 
 /// The commands that only the server proposes.
-pub(crate) const SPECS: &[CommandSpec] = specs! { SortedSet;
+pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
     "zbuildindex", 5, Write(zbuildindex), [Write DenyOom], "7.0.0", "O(M) for M rows",
         "Extend the rank index of a collection; returns 1 if there is more to do.",
         keys: &[one(&[Rw, Update])],
         level: RANK_INDEX,
         arguments: &[KEY, integer("max-run"), integer("max-entries"), integer("rows")],
-        +roles: &[BuildsIndex];
+        roles: &[BuildsIndex];
 };
 
 /// The words of the command that extends the rank index of `key` by one step.
-#[doc(hidden)]
 pub fn build_step(key: Bytes) -> Vec<Bytes> {
     let numbers = [Shape::DEFAULT.max_run(), Shape::DEFAULT.max_entries() as u64, STEP_ROWS];
     let numbers = numbers.map(|number| Bytes::from(number.to_string()));

@@ -8,8 +8,7 @@ use super::Tx;
 use crate::error::CommandError;
 use crate::namespace::OPEN_NAMESPACE;
 
-#[allow(clippy::needless_lifetimes, reason = "the released signatures name it")]
-impl<'a> Tx<'a> {
+impl Tx<'_> {
     /// Removes every key of the namespace from the Region. Must be the only command of its entry:
     /// later reads through the batch would still see the old rows.
     ///

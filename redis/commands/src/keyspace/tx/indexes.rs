@@ -9,8 +9,7 @@ use crate::error::CommandError;
 use crate::keyspace::ranks::Edit;
 use crate::keyspace::{OpenKey, ScoreSpan};
 
-#[allow(clippy::needless_lifetimes, reason = "the released signatures name it")]
-impl<'a> Tx<'a> {
+impl Tx<'_> {
     /// Stores a row of the score index, which must not be there yet: a rank index counts it.
     pub fn index_score(
         &mut self,

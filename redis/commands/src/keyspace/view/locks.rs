@@ -28,7 +28,6 @@ impl View<'_> {
     }
 
     /// Fails if a key is locked, alone or with its Region.
-    #[doc(hidden)]
     #[cold]
     pub fn check_lock(&self, key: &UserKey) -> Result<(), CommandError> {
         let locked = match self.holder(key)? {
@@ -39,7 +38,6 @@ impl View<'_> {
     }
 
     /// Fails if the Region has a lock in any of these namespaces, other than that of a flush.
-    #[doc(hidden)]
     pub fn check_all_locks(&self, namespaces: &[u32]) -> Result<(), CommandError> {
         if !(self.slots().start..self.slots().end).any(|slot| self.read().may_be_locked(slot)) {
             return Ok(());

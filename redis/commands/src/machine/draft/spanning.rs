@@ -21,7 +21,6 @@ use crate::machine::Statement;
 
 impl<'e> Draft<'e> {
     /// Makes it read these rows in place of the store's. Only before its first command.
-    #[doc(hidden)]
     pub fn redirect(&mut self, rows: &'e dyn ForeignRows) {
         self.scratch.overlay.redirect(rows);
         self.foreign = Some(rows);
@@ -29,7 +28,6 @@ impl<'e> Draft<'e> {
     }
 
     /// Moves the entry's stamp up to another Region's clock. Only before its first command.
-    #[doc(hidden)]
     pub fn advance_clock(&mut self, clock: u64) {
         assert!(self.logged.is_empty(), "a draft's stamp has changed after a write");
         if !predates_rewind(clock, self.head.stamp.hlc) {
@@ -38,7 +36,6 @@ impl<'e> Draft<'e> {
     }
 
     /// Whether a command has asked a view for the time, as TTL and `SET EX` do.
-    #[doc(hidden)]
     pub fn has_read_time(&self) -> bool {
         self.time_use.is_read.load(Ordering::Relaxed)
     }
@@ -60,7 +57,6 @@ impl<'e> Draft<'e> {
 
     /// Corrects the key counts of the slots that it has written to, before a command reads them.
     /// Its writes have counted from zero, because fetching a count takes a Region lock.
-    #[doc(hidden)]
     pub fn correct_counts(&mut self) -> Result<(), CommandError> {
         let Some(rows) = self.foreign else { return Ok(()) };
         let (written, mut changes) = (self.scratch.overlay.writes(), BTreeMap::<_, i64>::new());
@@ -85,7 +81,6 @@ impl<'e> Draft<'e> {
     }
 
     /// The changes of the keys that it has written, and their effects if the journal is on.
-    #[doc(hidden)]
     pub fn into_writes(self) -> (Writes, Bytes) {
         let mut changes = BTreeMap::<Vec<u8>, Change>::new();
         let written = self.scratch.overlay.writes();

@@ -227,7 +227,7 @@ fn unescape(reply: Reply) -> Reply {
 
 /// The slot by which a script without keys must be routed, if its reply asks for that. It is the
 /// reply of an evaluation, or the line that a store sends for it.
-pub fn requested_slot(reply: &Reply) -> Option<u16> {
+fn requested_slot(reply: &Reply) -> Option<u16> {
     let Reply::Error(line) = reply else { return Reroute::of(reply).map(|it| it.0) };
     line.strip_prefix(REROUTE)?.parse().ok()
 }

@@ -19,9 +19,9 @@ use crate::command::table;
 use crate::node::deployment::TopologySource;
 use crate::node::{Deployment, Node};
 use crate::server::connection::closing::SHORTEST_TIMEOUT;
+use crate::server::connection::stream::Stream;
 use crate::server::pipeline::Pipeline;
-use crate::server::routing::{Access, Route};
-use crate::server::stream::Stream;
+use crate::server::routing::{Access, Target};
 use crate::testing::FixedTopology;
 use crate::testing::stores::{TwoStores, inapplicable, settings, stop_region};
 
@@ -405,8 +405,8 @@ async fn commands_whose_leader_changes_are_sent_to_the_new_one_each_with_its_own
         let words = [Bytes::from_static(b"get"), Bytes::from_static(first.as_bytes())];
         let (_, command) = table::find(&words).unwrap();
         let route =
-            connection.exchange.routes.router.route(&context, command, &words, Access::default());
-        assert!(matches!(route, Ok(Route::One(_))));
+            connection.exchange.routes.router.target(&context, command, &words, Access::default());
+        assert!(matches!(route, Ok(Target::One(_))));
         connections.push((connection, theirs));
     }
     stores.hand_over().await;

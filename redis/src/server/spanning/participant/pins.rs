@@ -9,7 +9,6 @@ use neokv_raftstore::{ReadError, spawn_blocking};
 use super::{Failure, Local, Outcome};
 use crate::command::Handler;
 use crate::command::declare::Role;
-use crate::command::table::Declared;
 use crate::error::CommandError;
 use crate::evaluate::ReadWatch;
 use crate::peers::rpc::{Head, PinRows, ReadPinned, Records, Refusal, Results};

@@ -11,7 +11,6 @@ use super::super::setups::standalone;
 use super::run;
 use crate::command::declare::argument::{Argument, ArgumentKind};
 use crate::command::declare::{CommandGroup, Flag};
-use crate::command::table::Declared;
 use crate::command::{Command, Handler, table};
 use crate::testing::client::Client;
 
@@ -107,7 +106,7 @@ impl Server {
     /// Creates keys of the command's type, with an element, field, entry and group called `1`.
     async fn fill(&mut self, command: &Command) {
         let template: &[&str] = match command.group {
-            _ if command.spec().group_name() == "json" => &[r#"JSON.SET K $ {"1":["V"]}"#],
+            _ if command.group_name() == "json" => &[r#"JSON.SET K $ {"1":["V"]}"#],
             CommandGroup::String | CommandGroup::Bitmap => &["SET K V"],
             CommandGroup::Hash => &["HSET K 1 V V 1"],
             CommandGroup::Set => &["SADD K 1 V"],

@@ -7,7 +7,6 @@ use neokv_resp::Reply;
 
 use super::{check, words};
 use crate::command::{import, table};
-use crate::error::CommandError;
 use crate::machine::{LogCommand, Statement, Transaction};
 use crate::testing::{Bench, show};
 
@@ -115,29 +114,4 @@ fn a_document_is_a_key_like_any_other_inline_and_in_chunks() {
         assert_eq!(bench.events("JSON.SET k $ 1"), "expired k, new k, json.set k");
         check(&mut bench, "TTL k => -1");
     }
-}
-
-#[test]
-#[expect(deprecated, reason = "it tests the released types")]
-fn released_functions_never_take_a_document_for_something_else() {
-    use neokv_encoding::DecodeError::Unknown;
-    use neokv_encoding::metadata::{DataType, Metadata, decode_header};
-
-    let mut bench = Bench::new();
-    let key = Bytes::from("k");
-    for (length, flags) in [(1, 0x8a), (20_000, 0xca)] {
-        bench.call(restore(&format!("\"{}\"", "x".repeat(length))));
-        let (_, record) = bench.rows(Family::Metadata).pop_first().unwrap();
-        assert_eq!(Metadata::decode(&record), Err(Unknown { what: "flags", value: flags }));
-        assert!(decode_header(&record).is_err());
-        let view = bench.view();
-        let errors = [
-            view.header(&key).err(),
-            view.lookup(&key).err(),
-            view.open_string(&key).err(),
-            view.collection(&key, DataType::String).err(),
-        ];
-        assert!(errors.iter().all(|it| matches!(it, Some(CommandError::WrongType))));
-    }
-    assert_eq!(DataType::from_name(b"ReJSON-RL"), None);
 }

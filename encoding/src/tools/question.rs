@@ -1,4 +1,4 @@
-//! The released forms in which a [`ToolRequest`] travels, so that releases can be mixed.
+//! The forms in which a [`ToolRequest`] travels between a tool and a store.
 
 use bytes::Bytes;
 use prost::Message;
