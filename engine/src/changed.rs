@@ -4,6 +4,9 @@
 //! indexed nor queued. The queue is in memory. It goes to the WAL before any dirty rows go to
 //! RocksDB, so that holds after a crash too: replaying the Raft log queues the rest again.
 //!
+//! A marker row in each write's batch would be simpler, but costs six times as much: about 3 µs a
+//! write. Markers that are named after their keys cost far more: each scan passes tombstones.
+//!
 //! A range that is deleted or replaced is queued as **stale** slots. Keys that do not fit go to the
 //! [backlog](crate::backlog).
 //!
