@@ -63,7 +63,6 @@ pub(super) async fn collect(
     needs_statistics: bool,
     end: Instant,
 ) -> Result<Vec<Part>, CommandError> {
-    let request = SearchPart { max_bytes: context.max_reply_bytes().min(MOST_BYTES), ..request };
     let attempts = Attempts { needs_statistics, ..Attempts::new(context, request, end) };
     let deadline = Deadline::until(Arc::clone(context), end);
     deadline.repeat(attempts, |attempts| attempts.attempt().boxed()).await
@@ -76,7 +75,7 @@ pub(super) async fn ask_every_replica(
     request: SearchPart,
     end: Instant,
 ) -> Option<Vec<Part>> {
-    let mut attempts = Attempts::new(context, request.clone(), end);
+    let mut attempts = Attempts::new(context, request, end);
     attempts.plan().ok()?;
     let mut plan = Plan::new();
     for region in context.topology.regions() {
@@ -84,14 +83,16 @@ pub(super) async fn ask_every_replica(
             plan.entry(store).or_default().push(named(&region));
         }
     }
+    let request = attempts.request.clone();
     attempts.ask_all(&plan, request).await.ok()
 }
 
 impl<'a> Attempts<'a> {
     fn new(context: &'a Arc<Context>, request: SearchPart, end: Instant) -> Attempts<'a> {
+        let max_bytes = context.max_reply_bytes().min(MOST_BYTES);
         Attempts {
             context,
-            request,
+            request: SearchPart { max_bytes, ..request },
             needs_statistics: false,
             halfway: end - end.saturating_duration_since(Instant::now()) / 2,
             end,
