@@ -41,8 +41,9 @@
 //! | [`programs`] | `neokv` and `neostore`, from the command line to the exit code |
 //!
 //! Commands know neither the server nor the node: what they see is a [`View`](keyspace::View), a
-//! [`Tx`](keyspace::Tx) or a [`Host`](state::host::Host). What a log entry does is a pure function of the
-//! state and the entry: no clock, no random source, no address of this process enters it.
+//! [`Tx`](keyspace::Tx) or a [`Host`](state::host::Host). What a log entry does is a pure
+//! function of the state and the entry: no clock, no random source, no address of this process
+//! enters it.
 
 #[doc(hidden)]
 pub mod access;

@@ -31,8 +31,9 @@ fn constants() {
         ["metadata", "subkey", "zset_score", "expire", "slot_stats"]
     );
     let kinds = metadata::KeyType::ALL.iter();
+    let tag = |kind| metadata::Header::new(kind, 0).with_size(1 << 20).encode()[0] & 0x0f;
     assert_eq!(
-        kinds.map(|&kind| format!("{} {}", kind as u8, kind.name())).collect::<Vec<_>>(),
+        kinds.map(|&kind| format!("{} {}", tag(kind), kind.name())).collect::<Vec<_>>(),
         ["1 string", "2 hash", "3 list", "4 set", "5 zset", "8 stream", "10 ReJSON-RL"]
     );
 }

@@ -162,11 +162,10 @@ options! {
         alias("log");
 
     metrics_bind: Listen = "metrics-bind", LOGS, Value, "IP:PORT", "off",
-        "Address of the HTTP endpoint for /metrics, /livez and /readyz. off disables it",
-        display_order(0);
+        "Address of the HTTP endpoint for /metrics, /livez and /readyz. off disables it";
     log_format: String = "log-format", LOGS, Value, "FORMAT", "text",
         "Format of the log, which is written to stderr",
-        value_parser(["text", "json"]), ignore_case(true), display_order(1);
+        value_parser(["text", "json"]), ignore_case(true);
     config = "config", ONCE, Value, "FILE", "",
         "Configuration file, in TOML format, up to 1 MiB",
         value_parser(path()), env("NEOMETA_CONFIG");

@@ -9,8 +9,8 @@
 //! Writes are gathered until something that is not a write comes, the batch ends, or enough of them
 //! have come together; then they are *flushed*: proposed together, and their replies appended
 //! ([`writes`]). Everything else flushes first, so that it sees the writes before it and its reply
-//! comes after theirs. Reads are in [`reads`](super::execution::reads); those that have to wait do so
-//! together ([`waiting`]).
+//! comes after theirs. Reads are in [`reads`](super::execution::reads); those that have to wait
+//! do so together ([`waiting`]).
 //!
 //! Scripts are gathered like writes. A transaction ([`transaction`]) and a blocking command
 //! ([`blocking`]) run alone.

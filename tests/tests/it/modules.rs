@@ -311,7 +311,7 @@ fn the_files_of_the_server_form_no_cycle() {
 
     // The check sees a cycle, also through a re-export.
     let context = "crate::server::context".to_owned();
-    files.get_mut(&context).unwrap().push_str("\nuse super::{reads::Reader};");
+    files.get_mut(&context).unwrap().push_str("\nuse super::{Server};");
     assert!(in_cycles(file_uses(&files)).contains(&context));
 }
 

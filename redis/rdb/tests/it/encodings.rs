@@ -68,8 +68,8 @@ pub fn records() -> Vec<(String, &'static str)> {
         ("19", "b7b92bb9a20100000f0f00000003008166028176020001ff", "Hash f=v"),
         (
             "07",
-            "81 45e25238df912c03 0105 0206 0300000000 040000000000000000 050178 00",
-            "a value of module type ReJSON-RL",
+            "81 49e25238df912c03 0105 0206 0300000000 040000000000000000 050178 00",
+            "a value of module type SeJSON-RL",
         ),
     ];
     rows.into_iter().map(|(kind, value, shown)| (format!("{kind} 016b {value}"), shown)).collect()

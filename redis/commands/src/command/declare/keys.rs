@@ -281,14 +281,10 @@ mod tests {
 
     #[test]
     fn a_row_may_bring_its_own_rule() {
-        const TABLE: &[crate::command::Command] = crate::commands! { String;
-            "counted-pairs", -4, Container, [], "7.0.0", "O(1)", "Take counted pairs.",
-                keys: &[unknown(&[Ow])],
-                find_keys: Some(|args| Some((2..2 + 2 * usize::from(args.get(1)?[0] - b'0'), 2)));
-        };
-        let found = |line| keys(TABLE[0].keys, &split(line)).cloned().collect::<Vec<_>>();
-        assert_eq!(found("Counted-Pairs 2 a 1 b 2 EX 10"), ["a", "b"]);
-        assert!(found("counted-pairs 3 a 1 b 2").is_empty());
+        let command = crate::command::table::lookup(b"msetex").unwrap();
+        let found = |line| keys(command.keys, &split(line)).cloned().collect::<Vec<_>>();
+        assert_eq!(found("MSetEx 2 a 1 b 2 EX 10"), ["a", "b"]);
+        assert!(found("msetex 3 a 1 b 2").is_empty());
     }
 
     #[test]
