@@ -60,6 +60,10 @@
 //! | [`remote`] | running a command on the store that leads the Region |
 //! | [`context`], [`host`], [`report`] | what all connections share, and what commands see of it |
 //! | [`expiring`] | how many keys expire, for the report |
+//!
+//! [`writes`]: execution::writes
+//! [`buffers`]: connection::buffers
+//! [`pressure`]: connection::pressure
 
 pub(crate) mod admission;
 pub(crate) mod blocking;
