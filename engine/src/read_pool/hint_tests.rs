@@ -37,7 +37,8 @@ fn wait_until_cached(engine: &Engine) {
 #[test]
 fn rows_are_loaded_and_hits_turn_prefetching_off_again() {
     let (_dir, engine) = cold();
-    let (pool, mut keys) = (ReadPool::new(&engine, 3), RowKeys::default());
+    let pool = ReadPool::new(&engine, 3);
+    let mut keys = RowKeys::default();
     assert!(!pool.hints_pay());
     pool.hint(ROWS.into(), name_all);
     wait_until_cached(&engine);
@@ -51,7 +52,8 @@ fn rows_are_loaded_and_hits_turn_prefetching_off_again() {
 #[test]
 fn a_row_that_is_being_loaded_never_hides_a_write() {
     let (_dir, engine) = cold();
-    let (pool, mut keys) = (ReadPool::new(&engine, 3), RowKeys::default());
+    let pool = ReadPool::new(&engine, 3);
+    let mut keys = RowKeys::default();
     name_all(&mut keys);
     pool.hint(usize::MAX, |rows| *rows = keys);
     for number in (0..ROWS).rev() {

@@ -305,7 +305,8 @@ fn read_cursor(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         [word, count] if args::is(word, "COUNT") => usize::try_from(number::integer(count)?).ok(),
         _ => return Err(CommandError::Syntax),
     };
-    let (indexes, count) = (&cx.host.services().indexes, count.filter(|count| *count > 0));
+    let indexes = &cx.host.services().indexes;
+    let count = count.filter(|count| *count > 0);
     indexes.cursors.read(cursor(cx, args)?, count, cx.session.protocol).ok_or_else(no_cursor)
 }
 

@@ -215,7 +215,8 @@ fn stores(cx: &SessionCx<'_>) -> Result<Vec<NodeInfo>, CommandError> {
 }
 
 fn check_name(cx: &SessionCx<'_>, args: &Args) -> Result<(), CommandError> {
-    let (asked, name) = (args::get(args, 2)?, cx.host.settings().config.sentinel_name.clone());
+    let asked = args::get(args, 2)?;
+    let name = cx.host.settings().config.sentinel_name.clone();
     if asked == name.as_bytes() {
         return Ok(());
     }

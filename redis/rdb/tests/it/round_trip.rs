@@ -117,7 +117,8 @@ fn an_entry_that_needs_redis_8_8_never_gets_into_a_file_of_another_version() {
 #[test]
 fn pieces_add_up_to_their_value() {
     for (seed, kind) in (0..30).zip(KINDS.into_iter().cycle()) {
-        let (mut builder, mut pieces) = (DumpBuilder::of(kind), Vec::new());
+        let mut builder = DumpBuilder::of(kind);
+        let mut pieces = Vec::new();
         let mut written = Vec::new();
         generate(seed, kind, 250, &mut |element| {
             if element.size() > 0 && builder.size() > seed * 5 {

@@ -338,7 +338,8 @@ async fn a_backlog_slows_only_its_own_writers_and_may_become_a_backfill() {
     let (node, port, _dir) = standalone(1, PATIENT).await;
     let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
     client.check(&[CREATE, (COUNT, "[0]")]).await;
-    let (engine, indexes) = (&node.context().engine, &node.context().services.indexes);
+    let engine = &node.context().engine;
+    let indexes = &node.context().services.indexes;
     let keys = [UserKey::new(0, "d:1".into())];
 
     let stalled = indexes.indexer.lock().await;

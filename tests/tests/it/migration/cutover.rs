@@ -229,7 +229,8 @@ fn the_fence_outlasts_a_restart_and_a_failover() {
     let mut master = Server::stock(&program, &[]).unwrap();
     let port = master.port().to_string();
     let replica = Server::redis(&["--replicaof", "127.0.0.1", &port]).unwrap();
-    let (server, from) = (neokv(&[]), format!("--from=redis://127.0.0.1:{port}"));
+    let server = neokv(&[]);
+    let from = format!("--from=redis://127.0.0.1:{port}");
     let _import = follow(&server, &master, &from);
     let mut promoted = replica.connect().unwrap();
     until("the replica", || ask(&mut promoted, "GET b") == "\"2\"");
