@@ -62,6 +62,8 @@ pub(crate) struct Published {
     /// Whether this replica works on a merge, as its source or its target.
     is_merging: AtomicBool,
     pub(crate) sleep: Sleep,
+    /// Whether it may campaign when its election timer expires.
+    pub(crate) may_campaign: Mutex<bool>,
     /// The snapshots that this replica is sending.
     pub(crate) snapshots: WeakList<OutgoingSnapshot>,
     /// The entries in flight that this replica has evaluated.
@@ -178,6 +180,7 @@ impl Published {
             is_merging: AtomicBool::new(false),
             follower_debts: FollowerDebts::default(),
             sleep: Sleep::default(),
+            may_campaign: Mutex::new(false),
             snapshots: WeakList::new(),
             evaluated: WeakList::new(),
             inputs: Mutex::new(Inputs { applied_term: start.term, ..Inputs::default() }),

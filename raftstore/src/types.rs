@@ -131,7 +131,9 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId<u64, u64>;
     type Vote = openraft::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Data, u64, StoreNode>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, StoreNode>;
+    type Payload = EntryPayload<Data, Membership>;
     type Entry =
         openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = crate::runtime::Runtime;

@@ -30,8 +30,8 @@ use futures_util::stream::{BoxStream, Stream, StreamExt};
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
 
@@ -43,7 +43,8 @@ use crate::monitor::Ineligible;
 use crate::published::{OutgoingSnapshot, Published};
 use crate::snapshot::{self, SendError, SendLimits, SnapshotData};
 use crate::transport::link::{Link, NotSent, Sender};
-use crate::transport::{MessageKind, TransportError, wire};
+use crate::transport::wire::{self, AppendAnswer};
+use crate::transport::{MessageKind, TransportError};
 use crate::types::{LogId, StoreNode, TypeConfig, Vote};
 
 /// Appends that may be with one follower, unanswered: enough for four a millisecond at a round trip
@@ -87,7 +88,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerConnections {
 }
 
 /// What has become of one append of a stream.
-type AppendOutcome = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type AppendOutcome = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// What Raft is told of the answers to a stream of appends.
 ///
@@ -119,7 +120,7 @@ impl Answers {
             return next_has_entries.unwrap_or(true).then_some(answer);
         }
         self.is_over = true;
-        if self.has_success && matches!(answer, Ok(Err(StreamAppendError::Conflict(_)))) {
+        if self.has_success && matches!(answer, Ok(Err(AppendError::Conflict { .. }))) {
             let why = "an AppendEntries request arrived out of order";
             return Some(Err(RPCError::Network(NetworkError::from_string(why))));
         }
@@ -184,7 +185,7 @@ impl PeerConnection {
     async fn append(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendAnswer, RPCError<TypeConfig>> {
         let kind =
             if self.appends == MessageKind::Append { Request::Append } else { Request::Heartbeat };
         let sent = self.begin(kind, &request.vote, [request.prev_log_id, last_of(request)]);
@@ -194,15 +195,15 @@ impl PeerConnection {
         self.published.committed(request.leader_commit.map_or(0, |id| id.index));
         let answer = self.link.ask_gathered(self.appends, wire::append_parts(request)).await;
         let answer = answer.and_then(wire::append_answer_in).map(|(answer, debt_percent)| {
-            if matches!(answer, AppendEntriesResponse::Success) {
+            if matches!(answer, AppendAnswer::Success) {
                 self.published.follower_debts.report(self.peer, debt_percent);
             }
             answer
         });
         sent.end(match &answer {
-            Ok(AppendEntriesResponse::Conflict) => Outcome::Conflict,
-            Ok(AppendEntriesResponse::HigherVote(_)) => Outcome::HigherVote,
-            Ok(_) => Outcome::Accepted,
+            Ok(AppendAnswer::Conflict) => Outcome::Conflict,
+            Ok(AppendAnswer::HigherVote(_)) => Outcome::HigherVote,
+            Ok(AppendAnswer::Success) => Outcome::Accepted,
             Err(error) => failure(error),
         });
         answer.map_err(rpc_error)
@@ -214,7 +215,7 @@ impl PeerConnection {
             let (prev_log_id, entries) = (Some(id), Vec::new());
             let answer =
                 self.append(&AppendEntriesRequest { prev_log_id, entries, ..*request }).await;
-            self.known.note(id, matches!(answer, Ok(AppendEntriesResponse::Success)));
+            self.known.note(id, matches!(answer, Ok(AppendAnswer::Success)));
         }
     }
 
@@ -223,12 +224,22 @@ impl PeerConnection {
         let prev = request.prev_log_id;
         self.known.strip(&mut request);
         let answer = self.append(&request).await?;
-        if request.prev_log_id != prev && matches!(answer, AppendEntriesResponse::Conflict) {
+        if request.prev_log_id != prev && matches!(answer, AppendAnswer::Conflict) {
             self.known.forget();
             let why = "the follower has lost entries";
             return Err(RPCError::Network(NetworkError::from_string(why)));
         }
-        let result = answer.into_stream_result(prev, last_of(&request));
+        let result = match (answer, prev) {
+            (AppendAnswer::Success, _) => Ok(last_of(&request)),
+            (AppendAnswer::HigherVote(vote), _) => Err(AppendError::HigherVote(vote)),
+            (AppendAnswer::Conflict, Some(log_id)) => {
+                Err(AppendError::Conflict { log_id, hint: None })
+            }
+            (AppendAnswer::Conflict, None) => {
+                let why = "the follower reports a conflict before the first entry";
+                return Err(RPCError::Network(NetworkError::from_string(why)));
+            }
+        };
         if let (MessageKind::Append, Ok(Some(matched))) = (self.appends, &result) {
             self.pace.acknowledged(self.peer, matched.index);
             self.events.step(EventKind::Acknowledged, matched.index, Some(self.peer));
@@ -292,8 +303,8 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.append(&request).await
+    ) -> AppendOutcome {
+        self.append_next(request).await
     }
 
     fn stream_append<'s, S>(
@@ -420,9 +431,9 @@ mod tests {
 
     #[test]
     fn a_conflict_behind_a_success_is_no_loss_of_entries() {
-        let conflict = || Ok(Err(StreamAppendError::Conflict(log_id(1, 5))));
+        let conflict = || Ok(Err(AppendError::Conflict { log_id: log_id(1, 5), hint: None }));
         let first = answers(&[true, true]).tell(conflict());
-        assert!(matches!(first, Some(Ok(Err(StreamAppendError::Conflict(_))))));
+        assert!(matches!(first, Some(Ok(Err(AppendError::Conflict { .. })))));
         let mut answers = answers(&[true, true]);
         assert!(answers.tell(Ok(Ok(Some(log_id(1, 5))))).is_some());
         assert!(matches!(answers.tell(conflict()), Some(Err(RPCError::Network(_)))));

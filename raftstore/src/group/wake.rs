@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use openraft::raft::linearizable_read::LinearizerOption;
 
-use super::Raft;
+use super::{Raft, run_timers};
 use crate::published::Published;
 
 /// Wakes a replica. A follower's timer starts after `grace`: its election timeout is long over, so
@@ -18,7 +18,7 @@ pub(crate) fn wake(raft: &Raft, published: &Arc<Published>, grace: Duration) {
     let (raft, published) = (raft.clone(), Arc::clone(published));
     tokio::spawn(async move {
         tokio::time::sleep(grace).await;
-        published.sleep.if_awake(|| raft.runtime_config().tick(true));
+        published.sleep.if_awake(|| run_timers(&raft, &published, true));
     });
 }
 
@@ -26,7 +26,7 @@ pub(crate) fn wake(raft: &Raft, published: &Arc<Published>, grace: Duration) {
 /// not heard from its quorum lately. If the round fails, Raft's refusal says so.
 pub(crate) async fn wake_leader(raft: &Raft, published: &Published, limit: Duration) {
     if published.sleep.end() {
-        published.sleep.if_awake(|| raft.runtime_config().tick(true));
+        published.sleep.if_awake(|| run_timers(raft, published, true));
         let round = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(limit);
         let _ = raft.get_read_linearizer(round).await;
     }

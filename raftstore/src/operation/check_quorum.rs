@@ -7,14 +7,12 @@
 //! So does a leader whose apply hangs while its log still takes writes.
 //!
 //! The same check turns a leader's periodic heartbeats off while its appends do their job.
-//! openraft's `heartbeat_min_interval` would also drop those that a leader transfer asks for, and
-//! could not follow the format level.
+//! openraft's `heartbeat_min_interval` would also drop those that a leader transfer asks for.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
-use neokv_encoding::level;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 
@@ -83,8 +81,8 @@ impl<M: StateMachine> Region<M> {
     /// message of the last tick, and on otherwise.
     fn adjust_heartbeats(&self, has_grown: bool) {
         let Some(raft) = self.raft.get() else { return };
-        // After the last append: two ticks here, then Raft's interval and one of its own ticks.
-        let longest_gap = TICK * 2 + self.config.heartbeat * 5 / 4;
+        // After the last append: two ticks here, then Raft's interval.
+        let longest_gap = TICK * 2 + self.config.heartbeat;
         let have_answered = || {
             let metrics = raft.metrics();
             metrics.borrow_watched().heartbeat.as_ref().is_some_and(|peers| {
@@ -92,11 +90,11 @@ impl<M: StateMachine> Region<M> {
                 followers.all(|(_, sent)| sent.is_some_and(|at| at.elapsed() < TICK))
             })
         };
-        let are_redundant = has_grown
-            && self.config.level.get() >= level::APPEND_AS_HEARTBEAT
-            && longest_gap < self.config.election_min
-            && have_answered();
-        raft.runtime_config().heartbeat(!are_redundant);
+        let are_redundant = has_grown && longest_gap < self.config.election_min && have_answered();
+        // Setting the switch wakes the group, even if nothing changes.
+        if raft.runtime_config().is_heartbeat_enabled() == are_redundant {
+            raft.runtime_config().heartbeat(!are_redundant);
+        }
     }
 
     /// Whether this replica leads, and has applied none of its committed entries for too long.

@@ -32,6 +32,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::takeover::place;
 use crate::config::Config;
+use crate::group::run_timers;
 use crate::machine::StateMachine;
 use crate::metrics;
 use crate::monitor::Monitor;
@@ -158,7 +159,7 @@ impl<M: StateMachine> Region<M> {
     fn fall_asleep(&self, leader_store: u64, last_index: u64) {
         let Some(raft) = self.raft.get() else { return };
         let nap = Nap { leader_store, last_index, since: Instant::now() };
-        self.published.sleep.begin(nap, || raft.runtime_config().tick(false));
+        self.published.sleep.begin(nap, || run_timers(raft, &self.published, false));
     }
 
     /// As the leader: lets the followers sleep, and sleeps too if all do whose stores are there.

@@ -34,6 +34,7 @@ use std::time::Duration;
 use neokv_encoding::raft::{Membership, Peer, PeerRole};
 use neokv_encoding::region::{Descriptor, Epoch, ReplicaState};
 use openraft::errors::{ChangeMembershipError, ClientWriteError, PreconditionFailed, RaftError};
+use openraft::impls::BoxedErrorSource;
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, ServerState};
 
@@ -272,7 +273,7 @@ impl<M: StateMachine> Region<M> {
 }
 
 /// Why Raft refused a change, in this crate's terms.
-fn refusal(error: &ChangeMembershipError<CommittedLeaderId, u64>) -> String {
+fn refusal(error: &ChangeMembershipError<CommittedLeaderId, u64, BoxedErrorSource>) -> String {
     match error {
         ChangeMembershipError::InProgress(_) => UNDER_WAY.to_owned(),
         ChangeMembershipError::EmptyMembership(_) => "cannot remove the last voter".into(),

@@ -143,7 +143,7 @@ impl<M: StateMachine> Region<M> {
             vote = Vote { leader_id, committed: false };
             let (_, last) = self.log.ends();
             let mut request = VoteRequest::new(vote, last);
-            request.leadership_transfer = true;
+            request.leadership_transfer_from = Some(metrics.vote);
             let _ = raft.vote(request).await;
         }
         campaign_at_once(raft, self, vote).await;

@@ -305,7 +305,7 @@ impl<M: StateMachine> Region<M> {
     /// The same for a group that is about to be this Region's.
     pub(crate) fn adjust_ticks_of(&self, raft: &Raft, peers: usize) {
         if self.ticks {
-            raft.runtime_config().tick(peers != 1);
+            crate::group::run_timers(raft, &self.published, peers != 1);
         }
     }
 

@@ -1,10 +1,12 @@
 //! When a replica must not lead.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use neokv_encoding::raft::PeerRole;
 
 use super::Region;
+use crate::group::allow_campaigns;
 use crate::machine::StateMachine;
 use crate::monitor::{Ineligible, Monitor};
 use crate::task;
@@ -30,10 +32,11 @@ impl<M: StateMachine> Region<M> {
     pub(crate) fn defer_campaign(&self) {
         let Some(raft) = self.raft.get().cloned() else { return };
         let delay = self.config.election_max * 2;
-        raft.runtime_config().elect(false);
+        let published = Arc::clone(&self.published);
+        allow_campaigns(&raft, &published, false);
         task::spawn(async move {
             tokio::time::sleep(delay).await;
-            raft.runtime_config().elect(true);
+            allow_campaigns(&raft, &published, true);
         });
     }
 

@@ -37,7 +37,7 @@ use neokv_encoding::region::{Descriptor, ReplicaState};
 use neokv_engine::reserve::Shortage;
 use neokv_engine::simulation::Place;
 use neokv_engine::{Engine, identity};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
+use openraft::raft::AppendEntriesRequest;
 use openraft::storage::Snapshot;
 use tokio::task::coop::unconstrained;
 
@@ -49,7 +49,6 @@ use crate::digest;
 use crate::error::StoreError;
 use crate::group::Raft;
 use crate::inspection::EventKind;
-use crate::log::LogWriter;
 use crate::machine::StateMachine;
 use crate::records;
 use crate::region::Region;
@@ -58,7 +57,7 @@ use crate::space::SpaceAlarm;
 use crate::task;
 use crate::transport::comparison::Consistency;
 use crate::transport::confirmation::{self, Verdict};
-use crate::transport::wire::{VoteAnswer, Writer};
+use crate::transport::wire::{AppendAnswer, VoteAnswer, VoteQuestion, Writer};
 use crate::transport::{Endpoint, Message, MessageKind, TransportError, probe, wire};
 use crate::types::{SnapshotMeta, TypeConfig, Vote, log_id_in, membership_in};
 
@@ -96,7 +95,6 @@ impl<M: StateMachine> Endpoint for Inner<M> {
             operations: Arc::clone(&self.operations),
             receiver: Arc::clone(&self.receiver),
             space: Arc::clone(&self.space),
-            writer: self.writer.clone(),
             quiet: message.kind != MessageKind::Append && self.is_quiet(message.region),
         };
         // Without a task: appends reach Raft in the order in which they came, because its queue
@@ -186,7 +184,6 @@ struct Handler<M: StateMachine> {
     operations: Arc<dyn Operations>,
     receiver: Arc<Receiver>,
     space: Arc<SpaceAlarm>,
-    writer: LogWriter,
     quiet: bool,
 }
 
@@ -301,7 +298,7 @@ impl<M: StateMachine> Handler<M> {
         let answer = if message.kind == MessageKind::Heartbeat && request.entries.is_empty() {
             Box::pin(self.heartbeat(region, raft, request)).await?
         } else {
-            raft.append_entries(request).await.map_err(|error| self.refused(&error))?
+            raft.append_entries(request).await.map_err(|error| self.refused(&error))?.into()
         };
         Ok(wire::append_answer_out(&answer, region.debt_percent()))
     }
@@ -314,7 +311,7 @@ impl<M: StateMachine> Handler<M> {
         region: &Region<M>,
         raft: &Raft,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, TransportError> {
+    ) -> Result<AppendAnswer, TransportError> {
         let (vote, own) = (request.vote, raft.clone());
         let mut answer = Box::pin(async move { own.append_entries(request).await });
         let follows = async {
@@ -325,12 +322,14 @@ impl<M: StateMachine> Handler<M> {
         };
         tokio::select! {
             biased;
-            answer = &mut answer => return answer.map_err(|error| self.refused(&error)),
+            answer = &mut answer => {
+                return answer.map(AppendAnswer::from).map_err(|error| self.refused(&error));
+            }
             true = follows => {}
         }
         // Raft logs an error if nobody takes its answer.
         tokio::spawn(answer);
-        Ok(AppendEntriesResponse::Success)
+        Ok(AppendAnswer::Success)
     }
 
     async fn vote(
@@ -339,11 +338,19 @@ impl<M: StateMachine> Handler<M> {
         raft: &Raft,
         message: Message,
     ) -> Result<Bytes, TransportError> {
-        let request: VoteRequest<TypeConfig> = wire::vote_in(message.body)?;
-        if self.quiet && !request.leadership_transfer {
+        let VoteQuestion { mut request, is_transfer } = wire::vote_in(message.body)?;
+        if self.quiet && !is_transfer {
             let why = "the replica has just restarted and cannot vote until the previous leader \
                        lease expires";
             return Err(self.refused(&why));
+        }
+        if is_transfer {
+            // The message does not name the leader that has handed over, so it overrides the
+            // promise to any. That is safe, because it asks for the term after that leader's: a
+            // follower of a later leader has a greater vote, and earlier leaders have lost their
+            // leases. Takeovers that no leader asked for are off where reads rely on leases.
+            let own = raft.with_raft_state(|state| *state.vote_ref()).await;
+            request.leadership_transfer_from = Some(own.map_err(|error| self.refused(&error))?);
         }
         let is_removed = region.has_removed(message.from, message.epoch);
         // A pre-vote changes nothing here.
@@ -390,10 +397,7 @@ impl<M: StateMachine> Handler<M> {
         let answer = self.claim_and_install(region, raft, vote, package).await;
         region.installs.fetch_sub(1, Ordering::AcqRel);
         absorbed.into_iter().for_each(|old| self.operations.merged(old));
-        let answer = answer?;
-        // Raft skips a snapshot that committed entries cover, and answers before they are synced.
-        self.writer.synced_barrier().await.map_err(|error| self.refused(&error))?;
-        Ok(answer)
+        answer
     }
 
     /// Ends the groups of Regions that were merged into the one of this shape, and returns their

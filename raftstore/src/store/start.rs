@@ -267,8 +267,7 @@ impl<M: StateMachine> Inner<M> {
             published: Arc::clone(&region.published),
             unlisted: self.unlisted(id, peer),
         };
-        let may_be_quiet = recovered && !config.quiet().is_zero();
-        let settings = group::settings(config, id, !may_be_quiet)?;
+        let settings = group::settings(config, id)?;
         let log = LogStore::new(Arc::clone(&region.log), self.writer.clone(), peer);
         *region.gone.lock() = Some(gone);
         let starting = group::start(&self.handle, peer, settings, links, log, adapter);
@@ -283,10 +282,10 @@ impl<M: StateMachine> Inner<M> {
         let effective = effective(region, &raft).await?;
         region.published.membership_appended(effective.index, effective.sole);
         region.adjust_ticks_of(&raft, effective.peers);
-        if may_be_quiet && effective.sole {
-            raft.runtime_config().elect(true);
-        } else if may_be_quiet {
-            self.keep_quiet(id, raft.clone());
+        if recovered && !config.quiet().is_zero() && !effective.sole {
+            self.keep_quiet(region, raft.clone());
+        } else {
+            group::allow_campaigns(&raft, &region.published, true);
         }
         let watching = region.failure_handler().watch(raft.metrics(), raft.server_metrics());
         self.spawn_of(region, "the Raft group monitor", watching);
@@ -338,12 +337,13 @@ impl<M: StateMachine> Inner<M> {
     }
 
     /// Neither votes nor campaigns until the quiet period is over.
-    fn keep_quiet(&self, id: u64, raft: Raft) {
+    fn keep_quiet(&self, region: &Region<M>, raft: Raft) {
         let until = Instant::now() + self.config.quiet();
-        self.quiet.write().insert(id, until);
+        self.quiet.write().insert(region.id, until);
+        let published = Arc::clone(&region.published);
         task::spawn_on(&self.handle, async move {
             tokio::time::sleep_until(until).await;
-            raft.runtime_config().elect(true);
+            group::allow_campaigns(&raft, &published, true);
         });
     }
 

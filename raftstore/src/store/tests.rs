@@ -3,9 +3,9 @@
 mod confirmations;
 mod janitor;
 mod new_leader;
-mod openraft_faults;
 mod panics;
 mod removed_peers;
+mod skipped_snapshot;
 mod unknown_rows;
 
 use std::sync::{Arc, OnceLock, Weak};

@@ -28,7 +28,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use neokv_encoding::raft as stored;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
@@ -198,7 +198,7 @@ pub(crate) fn describe(kind: MessageKind, body: &Bytes) -> Option<String> {
             Some(format!("term {term}, after {after}: {entries}; committed {commit}"))
         }
         MessageKind::Vote | MessageKind::PreVote => {
-            let request = vote_in(body.clone()).ok()?;
+            let request = vote_in(body.clone()).ok()?.request;
             let (term, last) = (request.vote.leader_id.term, id(request.last_log_id));
             Some(format!("term {term}, last entry {last}"))
         }
@@ -228,18 +228,12 @@ fn garbled(why: String) -> TransportError {
     TransportError::Garbled(why)
 }
 
-/// Drops a commit position of a later term than the append's: see [`crate::group`]. Both ends do
-/// that, because either may run an earlier release.
-fn commit_known_to(vote: &Vote, commit: Option<LogId>) -> Option<LogId> {
-    commit.filter(|id| id.leader_id.term <= vote.leader_id.term)
-}
-
 /// The body of an append: its first part and the others. A large command is a part by itself, and
 /// is not copied.
 pub(crate) fn append_parts(request: &AppendEntriesRequest<TypeConfig>) -> (Bytes, Vec<Bytes>) {
     const LARGE: usize = 1 << 20;
     let (mut out, mut parts) = (Writer::new(), Vec::new());
-    let commit = commit_known_to(&request.vote, request.leader_commit);
+    let commit = request.leader_commit;
     out.vote(&request.vote).log_id(request.prev_log_id.as_ref()).log_id(commit.as_ref());
     out.count(request.entries.len());
     out.0.reserve(request.entries.iter().map(entry_weight).filter(|it| *it < LARGE).sum());
@@ -271,7 +265,7 @@ pub(crate) fn append_in(body: Bytes) -> Result<AppendEntriesRequest<TypeConfig>>
     let mut from = Reader::new(body)?;
     let vote = from.vote()?;
     let prev_log_id = from.log_id()?;
-    let leader_commit = commit_known_to(&vote, from.log_id()?);
+    let leader_commit = from.log_id()?;
     let mut entries = Vec::new();
     for _ in 0..from.u32()? {
         let entry = stored::Entry::decode(&from.bytes()?);
@@ -282,29 +276,45 @@ pub(crate) fn append_in(body: Bytes) -> Result<AppendEntriesRequest<TypeConfig>>
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-pub(crate) fn append_answer_out(
-    answer: &AppendEntriesResponse<TypeConfig>,
-    debt_percent: u8,
-) -> Bytes {
+/// What a follower says to an append. The leader knows which entries that is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AppendAnswer {
+    /// It has all of them now.
+    Success,
+    /// It lacks the entry before them.
+    Conflict,
+    /// It knows a later term.
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<TypeConfig>> for AppendAnswer {
+    fn from(result: AppendResult<TypeConfig>) -> AppendAnswer {
+        match result {
+            Ok(_) => AppendAnswer::Success,
+            Err(AppendError::Conflict { .. }) => AppendAnswer::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendAnswer::HigherVote(vote),
+        }
+    }
+}
+
+pub(crate) fn append_answer_out(answer: &AppendAnswer, debt_percent: u8) -> Bytes {
     let mut out = Writer::new();
     match answer {
-        AppendEntriesResponse::Success if debt_percent > 0 => out.u8(4).u8(debt_percent),
-        AppendEntriesResponse::Success => out.u8(0),
-        AppendEntriesResponse::PartialSuccess(id) => out.u8(1).log_id(id.as_ref()),
-        AppendEntriesResponse::Conflict => out.u8(2),
-        AppendEntriesResponse::HigherVote(vote) => out.u8(3).vote(vote),
+        AppendAnswer::Success if debt_percent > 0 => out.u8(4).u8(debt_percent),
+        AppendAnswer::Success => out.u8(0),
+        AppendAnswer::Conflict => out.u8(2),
+        AppendAnswer::HigherVote(vote) => out.u8(3).vote(vote),
     };
     out.finish()
 }
 
-pub(crate) fn append_answer_in(body: Bytes) -> Result<(AppendEntriesResponse<TypeConfig>, u8)> {
+pub(crate) fn append_answer_in(body: Bytes) -> Result<(AppendAnswer, u8)> {
     let mut from = Reader::new(body)?;
     let kind = from.u8()?;
     let answer = match kind {
-        0 | 4 => AppendEntriesResponse::Success,
-        1 => AppendEntriesResponse::PartialSuccess(from.log_id()?),
-        2 => AppendEntriesResponse::Conflict,
-        3 => AppendEntriesResponse::HigherVote(from.vote()?),
+        0 | 4 => AppendAnswer::Success,
+        2 => AppendAnswer::Conflict,
+        3 => AppendAnswer::HigherVote(from.vote()?),
         other => return Err(garbled(format!("unknown append response type {other}"))),
     };
     let debt_percent = if kind == 4 { from.u8()? } else { 0 };
@@ -316,16 +326,24 @@ pub(crate) fn vote_out(request: &VoteRequest<TypeConfig>) -> Bytes {
     let mut out = Writer::new();
     out.vote(&request.vote)
         .log_id(request.last_log_id.as_ref())
-        .u8(u8::from(request.leadership_transfer));
+        .u8(u8::from(request.leadership_transfer_from.is_some()));
     out.finish()
 }
 
-pub(crate) fn vote_in(body: Bytes) -> Result<VoteRequest<TypeConfig>> {
+/// A request for a vote, as it arrives.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct VoteQuestion {
+    pub(crate) request: VoteRequest<TypeConfig>,
+    /// Whether the candidate takes over from a leader, so that the promise to that one is void.
+    pub(crate) is_transfer: bool,
+}
+
+pub(crate) fn vote_in(body: Bytes) -> Result<VoteQuestion> {
     let mut from = Reader::new(body)?;
-    let mut request = VoteRequest::new(from.vote()?, from.log_id()?);
-    request.leadership_transfer = from.flag()?;
+    let request = VoteRequest::new(from.vote()?, from.log_id()?);
+    let is_transfer = from.flag()?;
     from.finish()?;
-    Ok(request)
+    Ok(VoteQuestion { request, is_transfer })
 }
 
 /// What a peer that asks for a vote is told.
@@ -478,25 +496,23 @@ mod tests {
 
     #[test]
     fn answers_survive() {
-        for answer in [
-            AppendEntriesResponse::Success,
-            AppendEntriesResponse::PartialSuccess(Some(log_id(2, 9))),
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(vote(8)),
-        ] {
+        for answer in
+            [AppendAnswer::Success, AppendAnswer::Conflict, AppendAnswer::HigherVote(vote(8))]
+        {
             assert_eq!(append_answer_in(append_answer_out(&answer, 0)).unwrap(), (answer, 0));
         }
-        let indebted = append_answer_out(&AppendEntriesResponse::Success, 37);
+        let indebted = append_answer_out(&AppendAnswer::Success, 37);
         assert_eq!(indebted[..], [1, 4, 37]);
-        assert_eq!(append_answer_in(indebted).unwrap(), (AppendEntriesResponse::Success, 37));
+        assert_eq!(append_answer_in(indebted).unwrap(), (AppendAnswer::Success, 37));
         let answer = VoteResponse::new(vote(1), Some(log_id(1, 2)), true);
         for unlisted in [None, Some(7)] {
             let answer = VoteAnswer { vote: answer.clone(), unlisted };
             assert_eq!(vote_answer_in(vote_answer_out(&answer)).unwrap(), answer);
         }
-        let mut request = VoteRequest::new(vote(4), None);
-        request.leadership_transfer = true;
-        assert_eq!(vote_in(vote_out(&request)).unwrap(), request);
+        let request = VoteRequest::new(vote(4), None);
+        let transfer = VoteRequest { leadership_transfer_from: Some(vote(3)), ..request.clone() };
+        let expected = VoteQuestion { request, is_transfer: true };
+        assert_eq!(vote_in(vote_out(&transfer)).unwrap(), expected);
         let request = TransferLeaderRequest::new(vote(5), 7, Some(log_id(5, 50)));
         assert_eq!(transfer_in(transfer_out(&request)).unwrap(), request);
         for answer in [
@@ -535,7 +551,7 @@ mod tests {
         assert!(refused(|request| request.prev_log_id = Some(log_id(1, u64::MAX))));
         assert!(refused(|request| request.leader_commit = Some(log_id(1, u64::MAX))));
         assert!(refused(|request| request.entries[1].log_id = log_id(3, u64::MAX)));
-        let answer = AppendEntriesResponse::PartialSuccess(Some(log_id(1, u64::MAX)));
+        let answer = AppendAnswer::HigherVote(vote(u64::MAX));
         assert!(append_answer_in(append_answer_out(&answer, 0)).is_err());
     }
 

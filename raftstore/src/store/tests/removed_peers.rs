@@ -17,7 +17,7 @@ async fn a_removed_peer_deposes_nobody_and_a_new_one_gets_its_vote() {
     let ask = async |conf_ver| {
         let vote = Vote { leader_id: LeaderId { term: 9, voted_for: 2 }, committed: false };
         let mut request = VoteRequest::new(vote, Some(log_id(8, 100)));
-        request.leadership_transfer = true;
+        request.leadership_transfer_from = Some(vote);
         let (epoch, body) = (Epoch { version: 1, conf_ver }, vote_out(&request));
         let message = Message { region: 1, epoch, from: 2, to: 1, kind: MessageKind::Vote, body };
         vote_answer_in(store.endpoint().receive(message).await.unwrap()).unwrap()

@@ -1,15 +1,13 @@
-//! Messages that arrive after their term is over: the faults of openraft that `src/group/mod.rs`
-//! lists. Five stores, so that a leader can be elected while others hear nothing of it.
+//! Messages that arrive after their term is over. Five stores, so that a leader can be elected
+//! while others hear nothing of it.
 
 use neokv_raftstore::Role;
-use neokv_raftstore::transport::MessageKind::{Append, Heartbeat, TransferLeader, Vote};
+use neokv_raftstore::transport::MessageKind::{Heartbeat, TransferLeader, Vote};
 use neokv_raftstore::transport::stepped::WaitingMessage;
 
+use super::Cluster;
 use super::merges::run;
 use super::races::is_kind;
-use super::{Cluster, PROMISE};
-use crate::node::write;
-use crate::toy::{Command, sum};
 
 /// Store 1 leads, and each key is 7.
 async fn five(lease_reads: bool) -> Cluster {
@@ -18,49 +16,6 @@ async fn five(lease_reads: bool) -> Cluster {
     cluster.stabilize().await;
     cluster.add(7).await;
     cluster
-}
-
-#[test]
-fn an_old_append_with_a_later_commit_position_applies_no_overwritten_entry() {
-    /// Where an append's body has the committed log id: after the version, the vote, the previous
-    /// log id and a flag (`src/transport/wire.rs`).
-    const COMMITTED: usize = 1 + 17 + 17 + 1;
-    run(async {
-        let cluster = five(false).await;
-        let old = cluster.at(1, 1);
-        let lost = tokio::spawn(async move { write(&old, &[Command::Add(1, 1000)]).await });
-        cluster.settle().await;
-        let mut late = cluster.first(|one| one.to == 5 && one.message.kind == Append);
-
-        // Store 2 overwrites the entry, and store 1 leads again. Store 5 hears nothing of it.
-        cluster.isolate(1);
-        cluster.isolate(5);
-        cluster.pass(PROMISE * 2).await;
-        cluster.at(2, 1).campaign().await.unwrap();
-        cluster.stabilize().await;
-        cluster.network.heal();
-        cluster.isolate(5);
-        cluster.pass(PROMISE / 10).await;
-        cluster.stabilize().await;
-        let second = cluster.at(2, 1);
-        let moved = tokio::spawn(async move { second.transfer_leadership(1, "a test").await });
-        cluster.finish(moved).await.unwrap();
-        assert!(cluster.finish(lost).await.is_err());
-        let committed = cluster.at(1, 1).status().committed.unwrap();
-        assert_eq!((committed.term, cluster.at(5, 1).status().term), (3, 1));
-
-        // What the replication task of term 1 sends if it reads the commit position only now.
-        let mut body = late.message.body.to_vec();
-        let position = [committed.term, committed.index].map(u64::to_be_bytes).concat();
-        body[COMMITTED..COMMITTED + 16].copy_from_slice(&position);
-        late.message.body = body.into();
-        let before = cluster.at(5, 1).status().last_index;
-        cluster.repeat(late).await.unwrap().answer.unwrap();
-        assert!(cluster.at(5, 1).status().last_index > before, "the entry is appended");
-        assert_eq!(sum(&cluster.node(5).engine, 1), 7, "and not applied");
-        cluster.recover().await;
-        assert_eq!(cluster.check(7).await, [1]);
-    });
 }
 
 /// With several leaders per term, the greater peer id would win here while store 2 has its lease.

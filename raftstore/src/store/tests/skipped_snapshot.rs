@@ -1,4 +1,4 @@
-//! Faults of the pinned openraft that [`crate::group`] lists. `tests/it/stepped/late.rs` has more.
+//! The leader counts the answer to a snapshot as a durable copy, also if the follower skips it.
 
 use std::time::Duration;
 
@@ -9,16 +9,6 @@ const LEADER: Vote = Vote { leader_id: LeaderId { term: 3, voted_for: 2 }, commi
 
 fn from_leader(kind: MessageKind, body: Bytes) -> Message {
     Message { region: 1, epoch: Epoch::default(), from: 2, to: 1, kind, body }
-}
-
-#[test]
-fn an_append_leaves_without_the_commit_position_of_a_later_term() {
-    let body = |leader_commit| {
-        let (prev_log_id, entries) = (Some(log_id(3, 7)), Vec::new());
-        append_out(&AppendEntriesRequest { vote: LEADER, prev_log_id, entries, leader_commit })
-    };
-    assert_eq!(body(Some(log_id(4, 9))), body(None));
-    assert_ne!(body(Some(log_id(3, 9))), body(None));
 }
 
 #[tokio::test(flavor = "multi_thread")]
