@@ -126,7 +126,7 @@ codes! {
          last writes within --max-pause; see docs/migrate.md. It is safe to run it again. That of \
          an export needs a finished copy, and every store of the source; see docs/changes.md.";
     JOURNAL_OFF = "NEO-C-0009", Refused, "The change journal is off",
-        "CONFIG SET journal-retention 1d enables it on all stores, from format level 6 on. It \
+        "CONFIG SET journal-retention 1d enables it on all stores. It \
          records only later changes; see docs/changes.md.";
     CHANGES_LOST = "NEO-C-0010", NotUnderstood, "The journal no longer has the requested changes",
         "Redis clients get CHANGESLOST for this. The changes were trimmed by journal-retention or \

@@ -119,6 +119,11 @@ impl ClusterModel {
         self.reply.cluster.as_ref()
     }
 
+    /// The cluster's id; `None` before it is bootstrapped.
+    pub(crate) fn id(&self) -> Option<u64> {
+        self.cluster().map(|cluster| cluster.id)
+    }
+
     /// The cluster's id, if it has reached this format level.
     pub(crate) fn id_from_level(&self, level: u32) -> Option<u64> {
         self.cluster().filter(|cluster| cluster.level >= level).map(|cluster| cluster.id)

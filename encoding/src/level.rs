@@ -1,9 +1,13 @@
 //! Format levels: what a cluster may write, whichever releases its processes run.
 //!
-//! A release that changes what apply does, or what is stored, adds a level. A process supports
-//! every level up to its [`MAX`], and uses the one that is active in its cluster. An operator
+//! A release that changes what apply does, or what is stored, adds a level. A process reads every
+//! level from [`BASE`] to [`MAX`], and writes the one that is active in its cluster. An operator
 //! raises that one after every process has been upgraded. Until then nothing new is written, so a
 //! process can go back to its earlier release.
+//!
+//! Clients are served only from [`FLOOR`] on, to which older clusters raise themselves. So a lower
+//! level matters only where stored data is read: apply follows the level of each entry, because a
+//! log may still hold entries of any level.
 //!
 //! | level | adds |
 //! | --- | --- |
@@ -27,20 +31,17 @@
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
 
+/// The lowest level at which this release serves clients: the highest of the previous release.
+pub const FLOOR: u32 = 8;
+
 /// The highest level that this release supports.
 pub const MAX: u32 = 9;
 
 /// From this level on, the clock of a Region can be rewound ([`crate::hlc`]).
 pub const CLOCK_REWIND: u32 = 3;
 
-/// From this level on, every store has a lineage, and the meta servers record its mark.
-pub const LINEAGE: u32 = 3;
-
 /// From this level on, the meta servers split and merge Regions.
 pub const SPLIT_AND_MERGE: u32 = 4;
-
-/// From this level on, idle Regions hibernate.
-pub const HIBERNATION: u32 = 4;
 
 /// From this level on, a new store takes the next store number instead of an id from the sequence
 /// that Regions and peers share.
@@ -48,9 +49,6 @@ pub const STORE_NUMBERS: u32 = 4;
 
 /// From this level on, there are transactions, evaluated entries, databases and streams.
 pub const APPLICATIONS: u32 = 4;
-
-/// From this level on, a backup can be restored into a cluster.
-pub const RESTORE: u32 = 4;
 
 /// From this level on, SPOP reads fewer rows of a large set, and so draws other members.
 pub const SHORT_RUNS: u32 = 4;
@@ -65,9 +63,6 @@ pub const RANK_INDEX: u32 = 5;
 /// From this level on, the fields of a hash may expire.
 pub const FIELD_EXPIRY: u32 = 5;
 
-/// From this level on, stores confirm leadership for reads with a message of their own.
-pub const READ_CONFIRMATION: u32 = 5;
-
 /// From this level on, a write-ahead log may end in zeros that later writes overwrite.
 pub const PADDED_WAL: u32 = 5;
 
@@ -77,15 +72,8 @@ pub const IMPORT_FORMS: u32 = 6;
 /// From this level on, every meta leader renews the records of the stores that it hears.
 pub const STORE_RENEWAL: u32 = 6;
 
-/// From this level on, the catalog says when each function library was loaded. An earlier release
-/// would leave those entries behind.
-pub const LIBRARY_STAMPS: u32 = 6;
-
 /// From this level on, there are JSON documents.
 pub const JSON: u32 = 6;
-
-/// From this level on, stores call each other in protobuf.
-pub const PEER_SCHEMA: u32 = 6;
 
 /// From this level on, Regions can keep a change journal.
 pub const JOURNAL: u32 = 6;
@@ -96,12 +84,6 @@ pub const REDIS_8: u32 = 7;
 /// From this level on, the timestamp of a journal record has a random counter.
 pub const JOURNAL_HISTORY: u32 = 7;
 
-/// From this level on, every store obeys a namespace's write fence.
-pub const WRITE_FENCE: u32 = 7;
-
-/// From this level on, a follower reports its backlog when it acknowledges entries.
-pub const FOLLOWER_DEBT: u32 = 7;
-
 /// From this level on, write-behind may leave several files of `metadata` to ingest after a crash.
 pub const PARTITIONED_FILES: u32 = 7;
 
@@ -110,19 +92,6 @@ pub const SPANNING: u32 = 7;
 
 /// From this level on, small collections are packed into their records.
 pub const PACKED: u32 = 8;
-
-/// From this level on, the default split size follows the data per store. A meta server of an
-/// earlier release would cut the large Regions up again whenever it leads.
-pub const AUTOMATIC_SPLIT_SIZE: u32 = 8;
-
-/// From this level on, a follower counts an append as a heartbeat, so busy Regions send none.
-pub const APPEND_AS_HEARTBEAT: u32 = 8;
-
-/// From this level on, a transaction may lock all keys of a namespace in a Region.
-pub const REGION_LOCKS: u32 = 8;
-
-/// From this level on, every store follows the search indexes of the catalog.
-pub const SEARCH: u32 = 8;
 
 /// From this level on, a store sends the groups or the first rows of an aggregation, not all rows.
 pub const PARTIAL_AGGREGATES: u32 = 9;

@@ -10,6 +10,8 @@
 //!    written once, when the store joins its cluster, and compared at every start: a disk that was
 //!    moved to another machine, or a copied directory, must not pass for another store.
 
+use std::path::Path;
+
 use neokv_encoding::family::Family;
 use neokv_encoding::identity::Identity;
 use neokv_encoding::key::IDENTITY;
@@ -58,6 +60,12 @@ fn write(engine: &Engine, identity: &Identity) -> Result<()> {
     let mut batch = engine.log_batch();
     batch.put(Family::Default, IDENTITY, identity.encode());
     engine.write_log(batch, Durability::Synced)
+}
+
+/// The format level of the store in a directory, if it has one that this release supports. Changes
+/// nothing there.
+pub fn stored_format_level(dir: &Path) -> Option<u32> {
+    marker::read_with_level(dir).ok().map(|(_, level)| level)
 }
 
 /// The format level of a directory that this process owns. Does not read the disk.

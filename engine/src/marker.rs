@@ -112,7 +112,7 @@ pub(crate) fn read(dir: &Path) -> Result<Tag> {
     read_with_level(dir).map(|(tag, _)| tag)
 }
 
-fn read_with_level(dir: &Path) -> Result<(Tag, u32)> {
+pub(crate) fn read_with_level(dir: &Path) -> Result<(Tag, u32)> {
     staging::refuse_unfinished(dir)?;
     let path = dir.join(marker::FILE_NAME);
     let mut bytes = Vec::new();

@@ -231,7 +231,7 @@ pub struct Settings {
 /// When Regions split and merge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reshaping {
-    /// Whether the format level allows either.
+    /// Whether the cluster has reached the format level at which it serves.
     pub is_supported: bool,
     /// Whether Regions split without being asked.
     pub splits: bool,
@@ -264,13 +264,13 @@ impl Settings {
     pub fn of(self, cluster: &proto::Cluster) -> Settings {
         let wide = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         let given = |number: u32| (number != 0).then(|| wide(number));
-        let is_automatic = level::of_field(cluster.level) >= level::AUTOMATIC_SPLIT_SIZE;
+        let has_floor = level::of_field(cluster.level) >= level::FLOOR;
         let reshaping = Reshaping {
-            is_supported: level::of_field(cluster.level) >= level::SPLIT_AND_MERGE,
+            is_supported: has_floor,
             splits: !cluster.no_split,
             merges: !cluster.no_merge,
             split_size: match cluster.split_size {
-                0 if !is_automatic => self.reshaping.split_size,
+                0 if !has_floor => self.reshaping.split_size,
                 size => size,
             },
             min_regions: given(cluster.min_regions).unwrap_or(wide(cluster.initial_regions)),

@@ -78,6 +78,11 @@ impl Config {
         if !level::is_supported(self.format_level) {
             return Err(format!("--format-level must be from {} to {}", level::BASE, level::MAX));
         }
+        // An old unit file may still have the option, which an existing cluster ignores.
+        let is_new = || neokv_engine::identity::stored_format_level(&self.dir).is_none();
+        if self.format_level < level::FLOOR && self.begin && is_new() {
+            return Err(format!("a new cluster needs --format-level {} or higher", level::FLOOR));
+        }
         if let Some(address) = &self.advertise {
             format!("1={address}")
                 .parse::<Member>()

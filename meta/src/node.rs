@@ -154,7 +154,7 @@ impl Node {
         let has_place = ask_for_place(&config).await?;
         let engine = open_engine(&config)?;
         let (level, clock) = (ActiveLevel::default(), Clock::default());
-        let fence = Fence::open(&engine, level.clone(), config.trust_directory)?;
+        let fence = Fence::open(&engine, config.trust_directory)?;
         // Waiting for every other member would let one that is down block the restart of another.
         fence.trust();
         let settings = GrpcSettings { fence: Some(Arc::clone(&fence)), ..grpc_settings(&config) };

@@ -202,7 +202,7 @@ impl Config {
             sync: SyncMode::Always,
             fatal: Arc::new(abort),
             clock: Clock::default(),
-            level: ActiveLevel::default(),
+            level: ActiveLevel::newest(),
             fence: None,
             monitor: None,
             stall_timeout: Duration::from_secs(3),

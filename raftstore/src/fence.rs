@@ -42,7 +42,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use neokv_encoding::level;
 use neokv_encoding::lineage::FILE_NAME as FILE;
 use neokv_encoding::meta::proto::{Lineage, LineageFile, Mark, StoreMark};
 use neokv_engine::{Engine, SyncedSequence, identity};
@@ -52,7 +51,6 @@ use tokio::sync::watch;
 
 use self::waiver::Waiver;
 use crate::clock::Clock;
-use crate::level::ActiveLevel;
 use crate::random::SplitMix64;
 use crate::state_file::StateFile;
 
@@ -87,7 +85,6 @@ pub(crate) enum Rejection {
 pub struct Fence {
     own: Lineage,
     sequence: SyncedSequence,
-    level: ActiveLevel,
     stale: watch::Sender<Option<String>>,
     witnessed: Mutex<BTreeMap<u64, Arc<Witnessed>>>,
     /// The stores that have accepted this one's lineage.
@@ -151,11 +148,7 @@ impl Fence {
     /// # Errors
     ///
     /// [`FenceError`].
-    pub fn open(
-        engine: &Engine,
-        level: ActiveLevel,
-        accept_stale: bool,
-    ) -> Result<Arc<Fence>, FenceError> {
+    pub fn open(engine: &Engine, accept_stale: bool) -> Result<Arc<Fence>, FenceError> {
         let file = StateFile::new(engine.dir(), FILE);
         let mut saved: LineageFile = match file.read() {
             // Losing the lineage is safe: witnesses then judge by the sequence number alone.
@@ -197,7 +190,6 @@ impl Fence {
         Ok(Arc::new(Fence {
             own,
             sequence,
-            level,
             stale: watch::Sender::new(None),
             witnessed: Mutex::new(witnessed.collect()),
             vouchers: Mutex::default(),
@@ -355,20 +347,15 @@ impl Fence {
     }
 
     /// Checks what another store shows in a handshake. The connection keeps the result, and tells
-    /// it the sequence number of every frame. `None`: its release has no lineages.
+    /// it the sequence number of every frame.
     pub(crate) fn admit(
         &self,
         store: u64,
         introduction: &[u8],
-    ) -> Result<Option<Arc<Witnessed>>, Rejection> {
+    ) -> Result<Arc<Witnessed>, Rejection> {
         let refused = |why: &str| Rejection::Refused(format!("store {store} {why}"));
         if introduction.is_empty() {
-            return match self.level.get() >= level::LINEAGE {
-                true => Err(refused(
-                    "runs a release too old for the cluster's format level; upgrade it",
-                )),
-                false => Ok(None),
-            };
+            return Err(refused("runs a release that is too old; upgrade it"));
         }
         let lineage = Lineage::decode(introduction)
             .map_err(|_| refused("sent an invalid data directory history (lineage)"))?;
@@ -377,7 +364,7 @@ impl Fence {
         let previous = witnessed.get(&store).and_then(|known| known.mark());
         self.check_witness(store, &lineage, previous);
         match witnessed.get(&store) {
-            Some(known) if known.run.is_same_run(&run) => return Ok(Some(Arc::clone(known))),
+            Some(known) if known.run.is_same_run(&run) => return Ok(Arc::clone(known)),
             _ if let Some(missing) = previous.filter(|mark| !lineage.contains(mark)) => {
                 // What it had witnessed is gone with its directory.
                 self.awaited.lock().remove(&store);
@@ -390,7 +377,7 @@ impl Fence {
         }
         let new = Witnessed::new(run, previous);
         witnessed.insert(store, Arc::clone(&new));
-        Ok(Some(new))
+        Ok(new)
     }
 
     /// Marks a copy as stale if a witness that it awaits can no longer check it. `known` is the

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use neokv_encoding::level;
 
 /// The active format level of a cluster, as far as this process has heard. Clones share it.
+/// The default is the lowest level, which is all that a server may assume until it has heard one.
 #[derive(Clone, Debug)]
 pub struct ActiveLevel(Arc<AtomicU32>);
 
@@ -16,6 +17,11 @@ impl Default for ActiveLevel {
 }
 
 impl ActiveLevel {
+    /// The newest level, for a store that no earlier release will read.
+    pub fn newest() -> ActiveLevel {
+        ActiveLevel(Arc::new(AtomicU32::new(level::MAX)))
+    }
+
     /// The level as of now.
     pub fn get(&self) -> u32 {
         self.0.load(Ordering::Acquire)

@@ -45,7 +45,6 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use neokv_encoding::level;
 use neokv_encoding::region::Descriptor;
 use neokv_engine::simulation::Place;
 use openraft::async_runtime::WatchReceiver;
@@ -163,7 +162,7 @@ impl ReadRounds {
 
     async fn join_as(&self, follows: bool) -> Result<Confirmed, ReadError> {
         let (asker, wait) = oneshot::channel();
-        match self.0.confirmer.get().filter(|it| it.overlaps_rounds()) {
+        match self.0.confirmer.get() {
             // Only Raft's rounds use and renew a lease.
             Some(confirmer) if follows || !confirmer.config.lease_reads => {
                 confirmer.confirmations.gather(Read { reads: self.clone(), asker, follows });
@@ -206,10 +205,6 @@ pub(crate) struct Confirmer {
 }
 
 impl Confirmer {
-    fn overlaps_rounds(&self) -> bool {
-        self.config.level.get() >= level::READ_CONFIRMATION
-    }
-
     /// Makes rounds, each for all who wait when it begins, with up to `depth` in flight.
     async fn make_rounds<F>(
         &self,
@@ -222,7 +217,7 @@ impl Confirmer {
         let limit = self.config.read_timeout * 2;
         let (mut rounds, mut round) = (FuturesUnordered::new(), Vec::new());
         loop {
-            let overlaps = (1..depth).contains(&rounds.len()) && self.overlaps_rounds();
+            let overlaps = (1..depth).contains(&rounds.len());
             let shared = &self.confirmations.follower_rounds;
             let permit = overlaps.then(|| shared.try_acquire().ok()).flatten();
             let has_room = rounds.is_empty() || permit.is_some();

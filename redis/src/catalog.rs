@@ -34,8 +34,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
+use neokv_encoding::catalog::Catalog;
 pub(crate) use neokv_encoding::catalog::FILE;
-use neokv_encoding::catalog::{Catalog, LEVEL};
 pub(crate) use neokv_meta::leases::LEASE;
 use neokv_meta::leases::LEASE_WITH_DRIFT;
 use neokv_raftstore::state_file::StateFile;
@@ -69,8 +69,6 @@ pub(crate) enum ChangeError {
     /// The edit has returned this error.
     #[error("{0}")]
     Rejected(CommandError),
-    #[error("this command needs format level {LEVEL}; see docs/upgrading.md")]
-    Level,
     /// Nothing has changed.
     #[error("nothing was changed: {0}")]
     Failed(String),

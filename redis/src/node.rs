@@ -221,7 +221,7 @@ impl Node {
         self.tasks.push(task::spawn(keeper::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(poller::run(Arc::clone(context), stop())));
         // So that the first write has a record.
-        if context.store.config().stands_alone && context.has_journal() {
+        if context.store.config().stands_alone && context.services.feed().is_enabled() {
             context.services.feed().settle().await;
         }
         if context.proxy {

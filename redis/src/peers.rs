@@ -27,15 +27,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream, FuturesUnordered, StreamExt};
-use neokv_encoding::level;
+use neokv_raftstore::Config;
 use neokv_raftstore::task;
 use neokv_raftstore::transport::Transport;
-use neokv_raftstore::{ActiveLevel, Config};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use self::outbox::{ACK_TIMEOUT, ONE_SERVER, Outbox};
+use self::outbox::{ACK_TIMEOUT, Outbox};
 use crate::clients::pubsub::PubSub;
 use crate::namespace::OPEN_NAMESPACE;
 use crate::peers::notice::Notice;
@@ -62,7 +61,6 @@ pub struct Peers {
 
 struct Cluster {
     here: u64,
-    level: ActiveLevel,
     /// Weak, because it holds the store, which holds the evaluator, which publishes.
     topology: Weak<dyn Topology>,
     transport: Arc<dyn Transport>,
@@ -110,7 +108,6 @@ impl Peers {
         let runtime = Handle::try_current().ok().filter(|_| !config.stands_alone);
         let cluster = runtime.map(|runtime| Cluster {
             here: config.store_id,
-            level: config.level.clone(),
             topology,
             transport,
             runtime,
@@ -222,7 +219,7 @@ impl Peers {
         let cluster = self.cluster.clone();
         async move {
             let Some(cluster) = cluster else { return Vec::new() };
-            let call = Call::new(cluster.level.get(), None, request);
+            let call = Call::new(None, request);
             let calls = stores.into_iter().map(|store| {
                 tokio::time::timeout(BROADCAST_TIMEOUT, call.send(&*cluster.transport, store))
             });
@@ -237,7 +234,7 @@ impl Peers {
         stores: BTreeSet<u64>,
     ) -> BoxStream<'static, (u64, Response)> {
         let Some(cluster) = &self.cluster else { return stream::empty().boxed() };
-        let call = Call::new(cluster.level.get(), None, request);
+        let call = Call::new(None, request);
         let calls = stores.into_iter().map(|store| {
             let sent = call.send(&*cluster.transport, store);
             let answer = tokio::time::timeout(BROADCAST_TIMEOUT, sent);
@@ -273,7 +270,7 @@ impl Peers {
 impl Cluster {
     #[inline]
     fn is_one_server(&self) -> bool {
-        self.pubsub.get().is_some() && self.level.get() >= ONE_SERVER
+        self.pubsub.get().is_some()
     }
 
     /// The other stores, each with whether it is up.
@@ -293,8 +290,6 @@ impl Cluster {
         awaited_by: Option<u32>,
         is_chosen: impl Fn(u64) -> bool,
     ) {
-        // A store of an earlier release understands only a loss that concerns all namespaces.
-        let owner = if self.level.get() >= level::CORRECTIONS { owner } else { OPEN_NAMESPACE };
         self.start_where(|it| is_chosen(it.to) && it.push(item.clone(), owner, awaited_by));
     }
 
@@ -314,7 +309,7 @@ impl Cluster {
         for (to, _) in self.others() {
             let outbox = known.remove(&to).unwrap_or_else(|| {
                 let (transport, pubsub) = (Arc::clone(&self.transport), self.pubsub.get().cloned());
-                let pubsub = (pubsub.unwrap_or_default(), self.level.clone());
+                let pubsub = pubsub.unwrap_or_default();
                 Arc::new(Outbox::new([self.here, to], transport, pubsub, self.outbox_limit))
             });
             outboxes.by_store.insert(to, outbox);

@@ -2,7 +2,6 @@
 
 pub mod queue;
 pub(crate) mod tracking;
-pub mod transaction;
 
 use std::collections::HashSet;
 use std::hash::BuildHasher;
@@ -16,7 +15,6 @@ use neokv_resp::{Protocol, Reply};
 use parking_lot::Mutex;
 
 use self::queue::{Queue, Watched};
-use self::transaction::{RefusedTransaction, TransactionCommand};
 use crate::access::acl::User;
 use crate::access::quota::Quota;
 use crate::access::schema::{Grant, OPEN_NAMESPACE};
@@ -48,8 +46,6 @@ pub struct Session {
     pub readonly: bool,
     /// ASKING: the next command may go to a slot that is being imported.
     pub asking: bool,
-    /// A transaction that is being refused, because the format level is too low.
-    pub transaction: RefusedTransaction,
     /// The commands since MULTI.
     pub queue: Option<Queue>,
     /// What the next EXEC depends on.
@@ -123,7 +119,6 @@ impl Session {
             grant,
             readonly: false,
             asking: false,
-            transaction: RefusedTransaction::default(),
             queue: None,
             watches: Vec::new(),
             watched_keys: HashSet::new(),
@@ -203,7 +198,6 @@ impl Session {
         self.client.login.set(None);
         self.count_for(self.namespace());
         self.asking = false;
-        self.transaction = RefusedTransaction::default();
         (self.queue, self.subscriber, self.tracker) = (None, None, None);
         self.unwatch();
         self.select(0);
@@ -248,7 +242,14 @@ impl Session {
 
     /// Whether a command waits for EXEC, if a transaction is open.
     pub(crate) fn is_queueable(command: &Command) -> bool {
-        TransactionCommand::of(command).is_none() && !command.is(Role::Resets)
+        let runs_at_once = [
+            Role::BeginsTransaction,
+            Role::RunsTransaction,
+            Role::DiscardsTransaction,
+            Role::Watches,
+            Role::Resets,
+        ];
+        !runs_at_once.into_iter().any(|role| command.is(role))
     }
 
     /// Gives up all watches.

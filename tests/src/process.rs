@@ -112,7 +112,17 @@ impl Server {
 
     /// As [`Server::member`], but does not wait until it serves: for a start that may be refused.
     pub fn spawn_member(command: Vec<OsString>, extra: &[&str], dir: &Path) -> io::Result<Server> {
-        let mut server = Server::new(Program::Member(command), &[], extra, Some(dir))?;
+        Server::spawn_member_under(command, &[], extra, dir)
+    }
+
+    /// As [`Server::spawn_member`], with these variables.
+    pub fn spawn_member_under(
+        command: Vec<OsString>,
+        environment: &[(&str, &OsStr)],
+        extra: &[&str],
+        dir: &Path,
+    ) -> io::Result<Server> {
+        let mut server = Server::new(Program::Member(command), environment, extra, Some(dir))?;
         server.spawn()?;
         Ok(server)
     }
@@ -252,7 +262,13 @@ impl Server {
     }
 
     fn start_ours(&mut self, command: &[OsString]) -> io::Result<()> {
-        let mut stdout = self.spawn_ours(command)?;
+        self.stdout = Some(self.spawn_ours(command)?);
+        self.wait_until_ready()
+    }
+
+    /// Waits until a server that was spawned serves.
+    pub fn wait_until_ready(&mut self) -> io::Result<()> {
+        let mut stdout = self.stdout.take().ok_or(io::ErrorKind::NotConnected)?;
         let (tell, told) = mpsc::channel();
         std::thread::spawn(move || {
             let mut output = String::new();

@@ -245,9 +245,9 @@ fn snapshot(target: &dyn Target, session: &Session) -> Result<(Source, u64), Bac
 /// Also refuses a server whose release cannot take a cut.
 fn database_order(target: &dyn Target, session: &Session) -> Result<u64, BackupError> {
     let (status, _) = session.status(u64::MAX)?;
-    if status.max_level < level::RESTORE {
-        let why = format!("{} runs a release without backups", session.place);
-        return Err(no_cut(target, why, "upgrade the server first; see docs/upgrading.md"));
+    if status.max_level < level::FLOOR {
+        let why = format!("{} runs a release that is too old for this neoctl", session.place);
+        return Err(no_cut(target, why, "use the neoctl of its release, or upgrade it first"));
     }
     Ok(status.clients.map_or(0, |clients| clients.database_order))
 }

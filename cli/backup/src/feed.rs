@@ -6,7 +6,6 @@ use std::time::Duration;
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::feed::FeedError;
 use neokv_encoding::journal::{Head, Id, Page, Position};
-use neokv_encoding::level::JOURNAL;
 use neokv_inspect::InspectError;
 use neokv_inspect::online::Session;
 use neokv_meta::api::DescribeReply;
@@ -130,10 +129,7 @@ impl<'t> Feed<'t> {
             // A store ends a session that has been silent for a minute.
             Err(InspectError::Server { .. }) if is_reused => self.ask(question),
             Err(error @ InspectError::Server { .. }) => {
-                // A release without the journal answers other questions.
-                let is_old = session.status(u64::MAX).is_ok_and(|(it, _)| it.max_level < JOURNAL);
-                let stall = FeedError::Stalled(BackupError::from(error).in_one_line());
-                Ok(Err(if is_old { FeedError::Off } else { stall }))
+                Ok(Err(FeedError::Stalled(BackupError::from(error).in_one_line())))
             }
             Err(error) => Err(error.into()),
         }

@@ -57,7 +57,7 @@ pub fn follow(
     let mut feed = Feed::open(target)?;
     if feed.oldest()? == Err(FeedError::Off) {
         let why = format!("{} records no changes", target.place());
-        let hint = "enable it with CONFIG SET journal-retention 1d, which needs format level 6";
+        let hint = "enable it with CONFIG SET journal-retention 1d";
         return Err(BackupError::usage("the change journal is off", why, hint));
     }
     let (done, source) = (Followed::default(), (target, origin));

@@ -93,7 +93,8 @@ pub fn check(
     let name = name(backup, replay);
     let known = target.describe()?;
     let cluster = known.cluster.clone().unwrap_or_default();
-    let (has, needs) = (level::of_field(cluster.level), backup.manifest.level.max(level::RESTORE));
+    let has = level::of_field(cluster.level);
+    let needs = backup.manifest.level.max(level::FLOOR);
     if has < needs {
         let why = format!("the cluster is at format level {has}, and the restore needs {needs}");
         let hint = format!("neoctl meta level {needs} -w");
@@ -190,13 +191,6 @@ fn check_stores(
     for store in members.map(|store| store.id) {
         let open = || target.session_with(known, store).map_err(|error| error.in_one_line());
         let session = retry(target, open)?;
-        if session.status(u64::MAX)?.0.max_level < level::CORRECTIONS {
-            let why = format!(
-                "store {store} runs a release that cannot clear the rows of deleted keys, which a \
-                 restore would bring back"
-            );
-            return Err(unfit(target, why, "upgrade the stores first; see docs/upgrading.md"));
-        }
         let Some(databases) = contents.other_databases() else { continue };
         match session.call::<()>(ToolRequest::CheckDatabases(())) {
             Err(error) if error.why() == CLUSTER_MODE => {

@@ -153,7 +153,7 @@ impl<'a> Preflight<'a> {
             what: "the application would fail on the target",
             place: self.live.url.address(),
             why,
-            hint: "run the target at format level 7 with --cluster-mode no, and --proxy in a \
+            hint: "run the target with --cluster-mode no, and --proxy in a \
                    cluster; if the application no longer does this, cut over with \
                    --allow-cross-slot",
         })

@@ -3,7 +3,7 @@
 //! The mode outlives a killed import, so that it can resume. No server knows whether it will.
 //! A catalog that cannot be read gives no finding here: other checks name the cause.
 
-use neokv_encoding::catalog::{Catalog, LEVEL};
+use neokv_encoding::catalog::Catalog;
 use neokv_inspect::doctor::{Finding, Severity};
 
 use crate::cluster::Cluster;
@@ -19,7 +19,7 @@ const RESUME: &str = "this is expected once its clients have moved; to use it ag
 
 /// Asks the meta servers.
 pub(super) fn of_cluster(cluster: &Cluster, known: Option<&ClusterModel>) -> Vec<Finding> {
-    let id = known.and_then(|known| known.id_from_level(LEVEL));
+    let id = known.and_then(ClusterModel::id);
     id.map(|id| of_catalog(cluster.catalog(id))).unwrap_or_default()
 }
 

@@ -19,7 +19,7 @@ const MANY_WAITS: u64 = 100;
 /// Maximum keys in a finding.
 const NAMED: usize = 3;
 
-/// Asks a running server. One of an earlier release has no answer, and no locks.
+/// Asks a running server.
 pub(super) fn examine(name: &str, session: &Session) -> Vec<Finding> {
     let report = session.call(ToolRequest::ReportLocks(())).unwrap_or_default();
     old_lock(name, &report).into_iter().chain(contended_keys(name, &report)).collect()

@@ -98,12 +98,8 @@ pub(super) fn run(
                 let Some(token) = allow(args, &plan, &survey.header(), environment)? else {
                     return Ok(Exit::Ok);
                 };
-                // Meta servers without format levels do not know the request.
                 let lost = DeclareLost { stores: lost.clone(), recreate: Vec::new() };
-                let fence = || match known.reply.supported_level {
-                    0 => Ok(()),
-                    _ => cluster.change_step(Change::DeclareLost(lost), &token),
-                };
+                let fence = || cluster.change_step(Change::DeclareLost(lost), &token);
                 apply(stopped, store, &regions, &token, fence)?;
             }
             Recovery {

@@ -292,19 +292,11 @@ fn connect(
     let address = credentials.address(&status.clients.unwrap_or_default())?;
     let mut client = Connection::anonymous(&address, credentials, timeout)?;
     // An address such as 127.0.0.1 leads to another server from another machine, and that one must
-    // not get the password. Releases without format levels name their process only in INFO.
-    let identify: &[&str] =
-        if status.max_level == 0 { &["INFO", "server"] } else { &["AUTH", IDENTIFY_USER, ""] };
-    let said = redis::in_words(&client.call(identify)?);
+    // not get the password.
+    let said = redis::in_words(&client.call(&["AUTH", IDENTIFY_USER, ""])?);
     let pid = said.split("process_id:").nth(1).and_then(|rest| rest.split('\\').next());
     let why = match pid {
         Some(pid) if pid == status.pid.to_string() => return client.log_in(credentials),
-        None if status.max_level == 0 && said.contains("NOAUTH") => {
-            format!(
-                "cannot verify that {address} is this server's Redis port, because its release is \
-                 too old; upgrade the server"
-            )
-        }
         _ => format!("on this machine, the Redis address {address} points to a different server"),
     };
     Err(InspectError::Server { place: session.place.clone(), why }.into())

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use neokv_encoding::catalog::LEVEL;
 use neokv_encoding::slot::slot_of;
 use neokv_redis::command::declare::keys::keys;
 use neokv_redis::command::table;
@@ -49,7 +48,7 @@ pub(super) struct HotKey {
 /// When the last backup was taken, in milliseconds since 1970. `None` if none is recorded.
 pub(super) fn last_backup(target: &Target) -> Result<Option<u64>, CliError> {
     let catalog = if target.asks_cluster()? {
-        let Some(cluster) = target.model()?.id_from_level(LEVEL) else { return Ok(None) };
+        let Some(cluster) = target.model()?.id() else { return Ok(None) };
         target.open_cluster()?.catalog(cluster)?
     } else {
         server_catalog::read(&target.open(About::Store, now_ms())?.0, &target.dir)?

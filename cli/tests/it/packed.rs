@@ -72,12 +72,12 @@ fn the_tools_follow_a_collection_across_the_limit() {
 }
 
 #[test]
-fn a_cluster_below_the_level_of_packing_refuses_the_backup() {
+fn a_cluster_below_the_level_of_a_backup_refuses_it() {
     let (real, folder) = (Real::alone(&[]), tempfile::tempdir().unwrap());
     let location = folder.path().display();
     real.redis("HSET hash field value");
     real.json(&format!("backup create {location}"));
-    let live = Live::at_level(level::PACKED - 1);
+    let live = Live::at_level(level::MAX - 1);
     let (exit, _, stderr) = run_live(&format!("{META}restore {location} --write"), &live);
-    assert!(exit != 0 && stderr.contains("the cluster is at format level 7"), "{stderr}");
+    assert!(exit != 0 && stderr.contains("the cluster is at format level 8"), "{stderr}");
 }

@@ -336,7 +336,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
             // Region locks would hide both. Database 1 goes without, as below level 8.
             [
                 "redis/src/server/execution/flush.rs",
-                "context.services.may_lock_regions()",
+                "context.services.may_span()",
                 "writer.origin().namespace >> 24 != 1",
             ],
         ],

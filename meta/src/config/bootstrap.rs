@@ -44,7 +44,7 @@ pub(super) fn restore(config: &mut Config, is_set: impl Fn(&str) -> bool) -> Res
         config.labels = saved.labels;
     }
     if !is_set("format-level") {
-        config.format_level = level::of_field(saved.level);
+        config.format_level = level::of_field(saved.level).max(level::FLOOR);
     }
     Ok(())
 }

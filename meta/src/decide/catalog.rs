@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use neokv_encoding::audit::Record;
-use neokv_encoding::catalog::{Catalog, LEVEL, RECORD, REMOVAL_MARGIN_MS};
+use neokv_encoding::catalog::{Catalog, RECORD, REMOVAL_MARGIN_MS};
 use neokv_encoding::journal::Id;
 use neokv_encoding::level;
 use neokv_encoding::meta::Name;
@@ -47,9 +47,7 @@ pub(crate) fn replace(
 ) -> Result<Option<Catalog>, Refusal> {
     let records = draft.records();
     let old = read(records, cluster)?;
-    if levels::active(records) < LEVEL {
-        return Err(format!("the catalog needs format level {LEVEL}"));
-    }
+    levels::check_floor(records)?;
     if new.version != old.version {
         return Ok(None);
     }
@@ -59,7 +57,7 @@ pub(crate) fn replace(
     new.retain_namespaces(|id| id == 0 || known.contains(&id));
     new.namespaces().for_each(|id| draft.expect(Name::Namespace(id)));
     new.check_size(&old)?;
-    pin_feed_starts(draft.records(), &mut new);
+    new.pin_feed_starts(draft.records().namespaces().map(|(id, _)| id));
     // Only a restore brings a later mark.
     if new.oracle_ms > old.oracle_ms {
         draft.put(Name::Time, Kind::Time(proto::Time { until_ms: new.oracle_ms }));
@@ -74,25 +72,18 @@ pub(crate) fn replace(
 pub(crate) fn audit(draft: &mut Draft<'_>, record: Record) {
     // A rebuild brings the cluster and its catalog in this same draft.
     let Some(Kind::Cluster(cluster)) = draft.outcome(Name::Cluster) else { return };
-    if level::of_field(cluster.level) < LEVEL {
+    if level::of_field(cluster.level) < level::FLOOR {
         return;
     }
     match Catalog::from_record(draft.outcome(RECORD)) {
         Ok(mut catalog) => {
             catalog.version = catalog.version.saturating_add(1).max(record.time_ms);
-            pin_feed_starts(draft.records(), &mut catalog);
+            catalog.pin_feed_starts(draft.records().namespaces().map(|(id, _)| id));
             catalog.audit(record);
             draft.put(RECORD, catalog.to_record());
         }
         // A corrupt catalog must not stop a recovery.
         Err(error) => tracing::error!(%error, "failed to add to the audit trail"),
-    }
-}
-
-/// Makes the feed starts independent of the audit trail, once release 0.1.4 cannot run any more.
-fn pin_feed_starts(records: &Records, catalog: &mut Catalog) {
-    if levels::active(records) >= level::JOURNAL_HISTORY {
-        catalog.pin_feed_starts(records.namespaces().map(|(id, _)| id));
     }
 }
 
@@ -122,7 +113,7 @@ pub(super) fn remove_namespace(draft: &mut Draft<'_>, id: u32) -> Result<(), Ref
 ///
 /// The record is corrupt.
 pub(crate) fn close_feed(draft: &mut Draft<'_>, id: u32, now_ms: u64) -> Result<(), Refusal> {
-    if id == 0 || levels::active(draft.records()) < level::JOURNAL {
+    if id == 0 {
         return Ok(());
     }
     let mut catalog = Catalog::from_record(draft.outcome(RECORD)).map_err(|it| it.to_string())?;
@@ -185,7 +176,7 @@ mod tests {
 
     #[test]
     fn a_change_needs_the_level_and_the_right_cluster() {
-        for (id, level, refusal) in [(7, 4, "format level 5"), (8, 5, "another cluster")] {
+        for (id, level, refusal) in [(7, 7, "reach level 8"), (8, 8, "another cluster")] {
             let outcome = decide(&mut cluster(level), |it| replace(it, id, Catalog::default(), 0));
             assert!(outcome.unwrap_err().contains(refusal));
         }
@@ -193,7 +184,7 @@ mod tests {
 
     #[test]
     fn only_the_first_change_of_a_version_is_stored() {
-        let (mut records, mut new) = (cluster(5), Catalog::default());
+        let (mut records, mut new) = (cluster(level::FLOOR), Catalog::default());
         new.oracle_ms = 900;
         let first = decide(&mut records, |it| replace(it, 7, new.clone(), 100)).unwrap().unwrap();
         assert_eq!((first.version, records.time_until_ms()), (100, 900));
@@ -204,11 +195,12 @@ mod tests {
 
     #[test]
     fn a_removal_that_left_only_an_audit_record_closes_the_feed_at_reuse() {
-        let mut records = cluster(level::JOURNAL);
+        let mut records = cluster(level::FLOOR);
+        let mut catalog = Catalog::default();
         for detail in ["namespace 1", "namespace 23"] {
-            let record = Record::new(0, &Actor::default(), "namespace remove", detail);
-            decide(&mut records, |it| audit(it, record));
+            catalog.audit(Record::new(0, &Actor::default(), "namespace remove", detail));
         }
+        set(&mut records, RECORD, Some(catalog.to_record()));
         // Namespace 1 is in use again, 2 has never existed, and a start that is set stays.
         let start = Some(Id::before_ms(16_000));
         for (id, now_ms, expected) in
@@ -220,30 +212,26 @@ mod tests {
     }
 
     #[test]
-    fn audit_evictions_move_feed_starts_only_while_the_old_release_may_run() {
-        let (exact, guessed) = (Some(Id::before_ms(16_000)), Some(Id::before_ms(17_000)));
-        for (level, expected) in [
-            (level::JOURNAL, [None, guessed, guessed]),
-            (level::JOURNAL_HISTORY, [None, exact, None]),
-        ] {
-            let (mut records, actor) = (cluster(level), Actor::default());
-            let never_removed = Kind::Namespace(proto::Namespace::default());
-            set(&mut records, Name::Namespace(2), Some(never_removed));
-            let removal = Record::new(1000, &actor, "namespace remove", "namespace 1");
-            decide(&mut records, |it| audit(it, removal));
-            for _ in 0..300 {
-                let record = Record::new(2000, &actor, "store label", &"x".repeat(500));
-                decide(&mut records, |it| audit(it, record));
-            }
-            let catalog = read(&records, 7).unwrap();
-            assert!(!catalog.trail.as_ref().unwrap().has_removal(1));
-            assert_eq!([0, 1, 2].map(|id| catalog.effective_feed_start(id)), expected);
+    fn audit_evictions_do_not_move_feed_starts() {
+        let mut records = cluster(level::FLOOR);
+        let actor = Actor::default();
+        let never_removed = Kind::Namespace(proto::Namespace::default());
+        set(&mut records, Name::Namespace(2), Some(never_removed));
+        let removal = Record::new(1000, &actor, "namespace remove", "namespace 1");
+        decide(&mut records, |it| audit(it, removal));
+        for _ in 0..300 {
+            let record = Record::new(2000, &actor, "store label", &"x".repeat(500));
+            decide(&mut records, |it| audit(it, record));
         }
+        let catalog = read(&records, 7).unwrap();
+        assert!(!catalog.trail.as_ref().unwrap().has_removal(1));
+        let expected = [None, Some(Id::before_ms(16_000)), None];
+        assert_eq!([0, 1, 2].map(|id| catalog.effective_feed_start(id)), expected);
     }
 
     #[test]
     fn only_namespaces_that_exist_have_entries() {
-        let (mut records, mut new) = (cluster(5), Catalog::default());
+        let (mut records, mut new) = (cluster(level::FLOOR), Catalog::default());
         (0..3).for_each(|id| new.insert(id, USERS, "a", "on"));
         let stored = decide(&mut records, |it| replace(it, 7, new, 0)).unwrap().unwrap();
         assert_eq!(Vec::from_iter(stored.namespaces()), [0, 1]);

@@ -11,14 +11,13 @@
 //! every store makes its own, from the same descriptor.
 
 use neokv_encoding::epoch::Epoch;
-use neokv_encoding::level;
 use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
 use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_encoding::slot::{SLOTS, SlotRange};
 
-use super::{Refusal, regions, splitting};
+use super::{Refusal, levels, regions, splitting};
 use crate::api::ChangeSettings;
 use crate::records::{Draft, Records};
 
@@ -96,7 +95,7 @@ fn changed(
 ///
 /// # Errors
 ///
-/// A value is out of range, or the format level is too low.
+/// A value is out of range.
 pub fn tune(cluster: &mut proto::Cluster, asked: &ChangeSettings) -> Result<(), Refusal> {
     let before = cluster.clone();
     if asked.split_size.is_some_and(|size| (1..MIN_SPLIT_SIZE).contains(&size)) {
@@ -111,13 +110,6 @@ pub fn tune(cluster: &mut proto::Cluster, asked: &ChangeSettings) -> Result<(), 
     cluster.no_merge = asked.merge.map_or(before.no_merge, |is_on| !is_on);
     cluster.min_regions = asked.min_regions.unwrap_or(before.min_regions);
     cluster.store_limit = asked.store_limit.unwrap_or(before.store_limit);
-    // A meta server of an earlier release would drop the fields.
-    if *cluster != before && level::of_field(cluster.target_level) < level::SPLIT_AND_MERGE {
-        return Err(format!(
-            "these settings need format level {0}; run neoctl meta level {0} -w",
-            level::SPLIT_AND_MERGE
-        ));
-    }
     Ok(())
 }
 
@@ -129,7 +121,12 @@ pub fn tune(cluster: &mut proto::Cluster, asked: &ChangeSettings) -> Result<(), 
 pub fn configure(draft: &mut Draft<'_>, asked: &ChangeSettings) -> Result<(), Refusal> {
     let labels = asked.labels.as_ref().map(|labels| labels.names.as_slice());
     let mut cluster = changed(draft.records(), asked.replicas, labels)?;
+    let untuned = cluster.clone();
     tune(&mut cluster, asked)?;
+    if cluster != untuned {
+        // A meta server of an earlier release would drop the fields.
+        levels::check_floor(draft.records())?;
+    }
     if asked.split == Some(true) {
         splitting::record_request(draft)?;
     }

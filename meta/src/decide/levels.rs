@@ -8,6 +8,9 @@
 //!
 //! Between the two steps no entry has the new level, and after them no directory opens with a
 //! release that could not apply one.
+//!
+//! An operator asks for a raise, except for the one to [`level::FLOOR`]. Below that no store
+//! serves, so the leader starts it as soon as it can.
 
 use neokv_encoding::level;
 use neokv_encoding::meta::Name;
@@ -48,6 +51,47 @@ pub fn raise(draft: &mut Draft<'_>, to: u32, obstacles: &[String]) -> Result<(),
         ));
     }
     draft.put(Name::Cluster, Kind::Cluster(proto::Cluster { target_level: to, ..cluster.clone() }));
+    Ok(())
+}
+
+/// Like [`raise`], to [`level::FLOOR`]. A cluster without a split size keeps `split_size`, which it
+/// has had so far: the automatic size would merge its Regions, and an upgrade should move no data.
+///
+/// # Errors
+///
+/// There are obstacles.
+pub(crate) fn raise_to_floor(
+    draft: &mut Draft<'_>,
+    obstacles: &[String],
+    split_size: u64,
+) -> Result<(), Refusal> {
+    if target(draft.records()) >= level::FLOOR {
+        return Ok(());
+    }
+    raise(draft, level::FLOOR, obstacles)?;
+    if let Some(Kind::Cluster(cluster)) = draft.outcome(Name::Cluster)
+        && cluster.split_size == 0
+    {
+        draft.put(Name::Cluster, Kind::Cluster(proto::Cluster { split_size, ..cluster.clone() }));
+    }
+    Ok(())
+}
+
+/// Refuses a change that an earlier level could not record. Stores can still be added, repaired and
+/// removed, because the raise may wait for that.
+///
+/// # Errors
+///
+/// The cluster is below [`level::FLOOR`].
+pub(crate) fn check_floor(records: &Records) -> Result<(), Refusal> {
+    let now = active(records);
+    if records.cluster().is_some() && now < level::FLOOR {
+        return Err(format!(
+            "the cluster is at format level {now}, and must reach level {} first; neoctl doctor \
+             says what it waits for",
+            level::FLOOR
+        ));
+    }
     Ok(())
 }
 

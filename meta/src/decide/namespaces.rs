@@ -5,11 +5,10 @@
 
 use std::ops::Range;
 
-use neokv_encoding::level;
 use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
 
-use super::{Refusal, catalog, levels, restore};
+use super::{Refusal, catalog, restore};
 use crate::records::Draft;
 
 /// Bytes of a SHA-256 sum.
@@ -32,7 +31,6 @@ pub fn put(draft: &mut Draft<'_>, id: u32, mut namespace: proto::Namespace) -> R
     // A backup may hold a namespace that got such an id from an earlier release.
     if DATABASE_IDS.contains(&id)
         && restore::current(draft.records()).is_none()
-        && levels::active(draft.records()) >= level::APPLICATIONS
         && !draft.records().namespaces().any(|(known, _)| known == id)
     {
         let Range { start, end } = DATABASE_IDS;

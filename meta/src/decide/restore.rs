@@ -6,11 +6,10 @@
 //!            is the cluster empty?       this backup may go on
 //! ```
 
-use neokv_encoding::level;
 use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
 
-use super::{Refusal, levels};
+use super::Refusal;
 use crate::records::{Draft, Records};
 
 /// Longest id of a backup, in bytes.
@@ -29,16 +28,11 @@ pub fn current(records: &Records) -> Option<&proto::Restore> {
 ///
 /// # Errors
 ///
-/// The format level is too low, or rows of another backup may have been loaded.
+/// The id is invalid, or rows of another backup may have been loaded.
 pub fn advance(draft: &mut Draft<'_>, asked: &proto::Restore) -> Result<(), Refusal> {
     let (records, backup) = (draft.records(), &asked.backup);
     if !(1..=LONGEST_ID).contains(&backup.len()) || backup.chars().any(char::is_control) {
         return Err(format!("a backup id must be 1 to {LONGEST_ID} printable bytes"));
-    } else if levels::active(records) < level::RESTORE {
-        let level = level::RESTORE;
-        return Err(format!(
-            "restore needs format level {level}; run neoctl meta level {level} -w"
-        ));
     }
     let last_phase = backup.strip_suffix(NEXT_PHASE).filter(|_| asked.is_loading);
     match current(records) {

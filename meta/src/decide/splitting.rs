@@ -3,7 +3,7 @@
 //! Outside cluster mode, clients may use any keys together while there is one Region. The first
 //! split would break them.
 
-use neokv_encoding::catalog::{LEVEL, RECORD};
+use neokv_encoding::catalog::RECORD;
 use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
 
@@ -13,8 +13,8 @@ use crate::records::{Draft, Records};
 /// Whether the only Region would split although no operator has asked for that.
 pub(crate) fn is_on_by_default(records: &Records) -> bool {
     records.cluster().is_some_and(|cluster| !cluster.no_split)
-        // Without a catalog, a request could not be told from the default.
-        && levels::active(records) >= LEVEL
+        // Below that, a request could not be told from the default.
+        && levels::check_floor(records).is_ok()
         && records.regions().take(2).count() == 1
         && !records.catalog().is_ok_and(|catalog| catalog.has_split_request())
 }
@@ -36,7 +36,7 @@ pub(crate) fn switch_off(draft: &mut Draft<'_>) -> bool {
 /// The catalog is corrupt.
 pub(super) fn record_request(draft: &mut Draft<'_>) -> Result<(), Refusal> {
     let mut catalog = draft.records().catalog().map_err(|error| error.to_string())?;
-    if levels::active(draft.records()) >= LEVEL && !catalog.has_split_request() {
+    if levels::check_floor(draft.records()).is_ok() && !catalog.has_split_request() {
         catalog.request_splits();
         catalog.version = catalog.version.saturating_add(1);
         draft.put(RECORD, catalog.to_record());

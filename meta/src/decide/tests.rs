@@ -328,10 +328,8 @@ fn a_new_namespace_cannot_take_the_id_of_a_database() {
         decide(known, |draft| namespaces::put(draft, id, namespace))
     };
     let (mut known, old) = (Records::default(), 3 << 24);
-    put(&mut known, old).unwrap();
-    let level = neokv_encoding::level::APPLICATIONS;
-    let cluster = proto::Cluster { level, target_level: level, ..wished(3, 1) };
-    set(&mut known, Name::Cluster, Kind::Cluster(cluster), 70);
+    // As an earlier release has allowed.
+    set(&mut known, Name::Namespace(old), Kind::Namespace(proto::Namespace::default()), 70);
     for id in [1 << 24, (1 << 28) - 1] {
         assert!(put(&mut known, id).unwrap_err().contains("reserved for databases"), "{id}");
     }

@@ -5,8 +5,6 @@
 
 use std::time::Duration;
 
-use neokv_encoding::level;
-
 use super::{Proposal, can_lead, merge as merging, remove, replace};
 use crate::api::{ChangeRegion, MergeRegions, SplitRegion};
 use crate::cluster::{Cluster, Counted, Region, State};
@@ -32,7 +30,6 @@ pub fn operator(
 ///
 /// Why it cannot be done, as a sentence.
 pub fn split(cluster: &Cluster, asked: &SplitRegion, now: Duration) -> Result<Operator, String> {
-    check_level(cluster)?;
     let region = find(cluster, asked.region)?;
     let slots = region.descriptor.slots;
     let is_inside = |slot: &u16| *slot > slots.start && *slot < slots.end;
@@ -53,18 +50,10 @@ pub fn split(cluster: &Cluster, asked: &SplitRegion, now: Duration) -> Result<Op
 ///
 /// Why it cannot be done, as a sentence.
 pub fn merge(cluster: &Cluster, asked: &MergeRegions, now: Duration) -> Result<Operator, String> {
-    check_level(cluster)?;
     let mut both = [find(cluster, asked.one)?, find(cluster, asked.other)?];
     both.sort_by_key(|region| region.descriptor.slots.start);
     let [left, right] = both;
     begin(cluster, right, merging::steps(&Counted::new(cluster), left, right, now), now)
-}
-
-fn check_level(cluster: &Cluster) -> Result<(), String> {
-    let level = level::SPLIT_AND_MERGE;
-    let why =
-        || format!("splits and merges need format level {level}; run neoctl meta level {level} -w");
-    cluster.settings.reshaping.is_supported.then_some(()).ok_or_else(why)
 }
 
 fn find(cluster: &Cluster, id: u64) -> Result<&Region, String> {

@@ -66,7 +66,8 @@ impl Meta for Arc<MetaService> {
         let records = self.confirmed().await.map_err(status)?;
         let settings = self.settings(&records);
         let supported_level = self.supported_level(&records);
-        let level_obstacles = self.level_obstacles(&records, level::MAX);
+        let next = if levels::active(&records) < level::FLOOR { level::FLOOR } else { level::MAX };
+        let level_obstacles = self.level_obstacles(&records, next);
         let described =
             describe::describe(&self.registry, &records, &self.lead.lock(), settings, self.now());
         Ok(Response::new(api::DescribeReply {
@@ -313,6 +314,16 @@ impl MetaService {
                 drop(self.confirmed().await?)
             }
             _ => {}
+        }
+        if matches!(
+            change,
+            Change::Split(_)
+                | Change::Merge(_)
+                | Change::PutNamespace(_)
+                | Change::RemoveNamespace(_)
+                | Change::Restore(_)
+        ) {
+            levels::check_floor(&*self.confirmed().await?).map_err(refuse)?;
         }
         let changed = self.edit_audited((actor, change), |draft| match change {
             Change::RaiseLevel(to) => {

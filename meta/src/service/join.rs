@@ -53,7 +53,7 @@ impl MetaService {
             store_address: request.store_address,
             labels: request.labels,
             directory: request.directory,
-            mark: mark.filter(|_| levels::active(&records) >= level::LINEAGE),
+            mark,
             ..Default::default()
         };
         let running = self.running(&records);

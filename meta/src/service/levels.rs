@@ -1,4 +1,4 @@
-//! The leader's part in format levels, and in the marks that they let it record.
+//! The leader's part in format levels, and in the marks of the stores.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use neokv_encoding::meta::proto::{self, record::Kind};
 
 use super::MetaService;
 use crate::decide::levels;
-use crate::records::Records;
+use crate::records::{Draft, Records};
 use crate::registry::MetaError;
 use crate::silence;
 
@@ -67,6 +67,23 @@ impl MetaService {
         levels.filter(|(level, _)| is_obstacle(*level)).map(|(_, why)| why).collect()
     }
 
+    /// Starts the raise to [`level::FLOOR`] once every server is known to support it. A rebuild can
+    /// bring a lower level back, so this is tried at every tick.
+    pub(super) async fn raise_to_floor(&self, records: &Records) -> Result<(), MetaError> {
+        let obstacles = |records: &Records| self.level_obstacles(records, level::FLOOR);
+        if levels::target(records) >= level::FLOOR || !obstacles(records).is_empty() {
+            return Ok(());
+        }
+        let split_size = self.wishes.settings.reshaping.split_size;
+        let raise = |draft: &mut Draft<'_>| {
+            // Once more, because a store may have joined since.
+            levels::raise_to_floor(draft, &obstacles(draft.records()), split_size)
+        };
+        self.registry.edit(raise).await?;
+        tracing::info!(level = level::FLOOR, "raising the format level, so that stores can serve");
+        Ok(())
+    }
+
     /// Activates the target level once every store has confirmed it.
     pub(super) async fn activate_level(&self, records: &Records) -> Result<(), MetaError> {
         if levels::active(records) == levels::target(records) {
@@ -77,10 +94,10 @@ impl MetaService {
     }
 
     /// Records the stores' newest marks, and that they are alive, for the next leader.
-    pub(super) async fn record_marks(&self, records: &Records) -> Result<(), MetaError> {
+    pub(super) async fn record_marks(&self) -> Result<(), MetaError> {
         let now = self.now();
         let is_due = now >= self.lead.lock().marks_recorded + RECORD_MARKS;
-        if !is_due || levels::active(records) < level::LINEAGE {
+        if !is_due {
             return Ok(());
         }
         self.lead.lock().marks_recorded = now;

@@ -254,8 +254,9 @@ impl MetaService {
             tracing::info!(cluster = %format!("{:016x}", wish.id), "cluster bootstrapped");
             return Ok(());
         };
+        self.raise_to_floor(&records).await?;
         self.activate_level(&records).await?;
-        self.record_marks(&records).await?;
+        self.record_marks().await?;
         if records.regions().next().is_none() {
             return self.begin(&records, made).await;
         }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use fastrand::Rng;
-use neokv_encoding::level::AUTOMATIC_SPLIT_SIZE;
+use neokv_encoding::level::FLOOR;
 use neokv_encoding::meta::proto;
 use neokv_encoding::slot::SlotRange;
 use neokv_meta::cluster::{Cluster, Cpu, Settings, Usage, Wish};
@@ -72,7 +72,7 @@ impl Model {
         println!("seed {seed}");
         let mut cluster = support::cluster("store 1\nstore 2\nstore 3\nregion 1: 1* 2 3");
         cluster.regions.get_mut(&1).unwrap().descriptor.slots.end = SLOTS;
-        cluster.settings = settings(AUTOMATIC_SPLIT_SIZE, 0);
+        cluster.settings = settings(FLOOR, 0);
         Model {
             cluster,
             size: 0,
@@ -214,8 +214,7 @@ fn settings(level: u32, split_size: u64) -> Settings {
 #[test]
 fn the_split_size_is_automatic_only_if_it_is_not_set_and_every_server_knows_that() {
     let size = |level, set| settings(level, set).reshaping.split_size;
-    let (old, new) = (AUTOMATIC_SPLIT_SIZE - 1, AUTOMATIC_SPLIT_SIZE);
-    assert_eq!([size(old, 0), size(new, 0), size(new, GIB)], [GIB, 0, GIB]);
+    assert_eq!([size(FLOOR - 1, 0), size(FLOOR, 0), size(FLOOR, GIB)], [GIB, 0, GIB]);
 }
 
 #[test]
@@ -273,10 +272,10 @@ fn skewed_clusters_come_to_rest_with_few_regions() {
 #[test]
 fn busy_regions_merge_unless_their_size_or_number_is_set() {
     let mut model = Model::new(0, 150_000, 5);
-    model.cluster.settings = settings(AUTOMATIC_SPLIT_SIZE, GIB);
+    model.cluster.settings = settings(FLOOR, GIB);
     model.grow_to(10 * GIB);
     assert_eq!(model.rest(), 16);
-    model.cluster.settings = settings(AUTOMATIC_SPLIT_SIZE, 0);
+    model.cluster.settings = settings(FLOOR, 0);
     model.cluster.settings.reshaping.min_regions = 8;
     assert_eq!(model.rest(), 8);
     model.cluster.settings.reshaping.min_regions = 1;

@@ -175,7 +175,7 @@ fn replicas_move_by_size_where_the_counts_are_even() {
 
 #[test]
 fn people_are_told_why_a_split_or_a_merge_is_refused() {
-    let mut cluster = cluster(&[("1* 2 3", 1, 0), ("1* 2 3!", 1, 0), ("1* 2 3", 1, 0)]);
+    let cluster = cluster(&[("1* 2 3", 1, 0), ("1* 2 3!", 1, 0), ("1* 2 3", 1, 0)]);
     let split =
         |cluster: &Cluster, slot| asked::split(cluster, &SplitRegion { region: 1, slot }, NOW);
     let merge = |one, other| asked::merge(&cluster, &MergeRegions { one, other }, NOW).unwrap_err();
@@ -187,8 +187,6 @@ fn people_are_told_why_a_split_or_a_merge_is_refused() {
     assert_eq!(merge(1, 1), "Region 1: not adjacent to Region 1");
     assert_eq!(merge(1, 9), "Region 9 does not exist");
     assert!(merge(1, 2).ends_with("Region 2 must be up to date before a merge"));
-    cluster.settings.reshaping.is_supported = false;
-    assert!(split(&cluster, None).unwrap_err().contains("format level 4"));
 }
 
 #[test]

@@ -36,10 +36,7 @@ struct Meta {
 
 impl Meta {
     async fn begin(settings: Settings) -> Meta {
-        Meta::at_level(settings, 0).await
-    }
-
-    async fn at_level(settings: Settings, level: u32) -> Meta {
+        let level = neokv_encoding::level::MAX;
         let servers = Servers::begin().await;
         let (stop, stopped) = watch::channel(false);
         let (mut addresses, mut tasks) = (Vec::new(), Vec::new());
@@ -174,7 +171,7 @@ async fn a_lost_store_is_replaced_also_by_another_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stores_are_numbered_consecutively_across_a_failover() {
-    let meta = Meta::at_level(Settings::default(), neokv_encoding::level::STORE_NUMBERS).await;
+    let meta = Meta::begin(Settings::default()).await;
     let (simulated, ids, tasks) = cluster(&meta, 3).await;
     assert_eq!(ids, [1, 2, 3]);
     let client = meta.client();

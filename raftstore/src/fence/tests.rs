@@ -12,13 +12,13 @@ use super::*;
 
 fn start(dir: &Path, accept_stale: bool) -> (Engine, Result<Arc<Fence>, FenceError>) {
     let engine = Engine::open(dir, &Options::default()).unwrap();
-    let fence = Fence::open(&engine, ActiveLevel::default(), accept_stale);
+    let fence = Fence::open(&engine, accept_stale);
     (engine, fence)
 }
 
 /// The store syncs a write and tells the witness.
 fn promise(engine: &Engine, fence: &Fence, witness: &Fence) {
-    let connection = witness.admit(3, &fence.introduction()).unwrap().unwrap();
+    let connection = witness.admit(3, &fence.introduction()).unwrap();
     assert!(fence.may_vote(std::iter::empty()));
     let mut batch = engine.log_batch();
     batch.put(Family::RaftLog, b"entry", b"");
@@ -67,7 +67,7 @@ fn an_unconfirmed_copy_leaves_no_mark_against_the_real_directory() {
     batch.put(Family::RaftLog, b"entry", b"");
     engine.write_log(batch, Durability::Synced).unwrap();
     let restored = restored.unwrap();
-    let connection = witness.admit(3, &restored.introduction()).unwrap().unwrap();
+    let connection = witness.admit(3, &restored.introduction()).unwrap();
     assert!(!restored.may_vote([1].into_iter()));
     connection.advance(restored.sequence());
     drop(connection);
@@ -129,11 +129,9 @@ fn meta_does_not_vouch_in_place_of_a_witness_that_it_had_not_heard() {
 }
 
 #[test]
-fn a_release_without_lineages_is_refused_from_their_level_on() {
+fn a_release_without_lineages_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let fence = start(dir.path(), false).1.unwrap();
-    assert!(fence.admit(3, b"").is_ok());
-    fence.level.activate(level::LINEAGE);
     assert!(fence.admit(3, b"").is_err());
 }
 
@@ -198,7 +196,7 @@ fn copied_store(witness: &Fence) -> tempfile::TempDir {
     let mut batch = engine.log_batch();
     batch.put(Family::Region, key::region(1, RegionKind::Descriptor), descriptor.encode());
     engine.write_log(batch, Durability::Synced).unwrap();
-    fence.admit(1, &witness.introduction()).unwrap().unwrap().advance(1);
+    fence.admit(1, &witness.introduction()).unwrap().advance(1);
     fence.save().unwrap();
     std::fs::copy(dir.path().join(FILE), dir.path().join("copy")).unwrap();
     std::fs::rename(dir.path().join("copy"), dir.path().join(FILE)).unwrap();

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use neokv_encoding::level;
 use neokv_encoding::raft::Peer;
 
 use crate::blocking::blocking;
@@ -24,8 +23,7 @@ impl<M: StateMachine> Region<M> {
     /// follows pauses writes only briefly. A store that fails is left out: it only costs time.
     pub async fn flush_replicas(&self) {
         let descriptor = self.descriptor();
-        let is_known = self.config.level.get() >= level::SPLIT_AND_MERGE;
-        let others = descriptor.peers.iter().filter(|peer| is_known && peer.id != self.peer);
+        let others = descriptor.peers.iter().filter(|peer| peer.id != self.peer);
         let others = join_all(others.map(|peer| self.ask_peer(peer, &Request::Flush, TIMEOUT)));
         let _ = tokio::join!(self.flush(), others);
     }

@@ -26,7 +26,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use neokv_encoding::level;
 use neokv_encoding::raft::{Peer, PeerRole};
 use openraft::async_runtime::WatchReceiver;
 
@@ -97,7 +96,7 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, monitor: Arc<Mon
             } else if !lost.is_empty() {
                 region.check_awake(&lost);
             }
-            if is_round && inner.config.level.get() >= level::HIBERNATION {
+            if is_round {
                 round(&inner, region);
             }
         }

@@ -9,9 +9,6 @@ use crate::machine::StateMachine;
 impl<M: StateMachine> Region<M> {
     /// The backlog that this replica reports to its leader, from 0 to 100.
     pub(crate) fn debt_percent(&self) -> u8 {
-        if self.config.level.get() < neokv_encoding::level::FOLLOWER_DEBT {
-            return 0;
-        }
         // The leader learns of that with its next probe, and must not fill the disk until then.
         if self.engine.shortage() > Shortage::None {
             return 100;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use neokv_encoding::level;
 use neokv_raftstore::Config;
 use neokv_raftstore::monitor::Monitor;
 use neokv_raftstore::transport::{Message, MessageKind, Transport, TransportError};
@@ -20,7 +19,6 @@ const ELECTION: Duration = Duration::from_secs(4);
 fn sleepy(config: &mut Config) {
     config.monitor = Some(Monitor::new(config.clock.clone(), Duration::ZERO));
     config.hibernate_after = Some(Duration::from_millis(500));
-    config.level.activate(level::MAX);
 }
 
 async fn asleep() -> Cluster {
@@ -108,18 +106,5 @@ async fn a_follower_that_restarts_deposes_no_sleeping_leader() {
     all_sleep(&cluster).await;
     assert!(leader.is_serving() && leader.status().term == term);
     drop(leader);
-    cluster.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn nothing_sleeps_below_the_format_level() {
-    let cluster = Cluster::new(|config| {
-        sleepy(config);
-        config.level = Default::default();
-    });
-    let cluster = cluster.await;
-    cluster.leader(0).await;
-    tokio::time::sleep(ELECTION).await;
-    assert!(cluster.nodes.iter().all(|node| !node.region().is_hibernating()));
     cluster.close().await;
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use neokv_encoding::level;
 use neokv_raftstore::transport::Endpoint;
 use neokv_raftstore::{Config, SplitPlan};
 use tokio::task::JoinHandle;
@@ -86,9 +85,12 @@ async fn a_region_without_a_quorum_is_bounded_and_does_not_stop_its_neighbour() 
 #[expect(clippy::await_holding_lock, reason = "the lock holds up the leader's apply thread")]
 async fn a_confirmed_read_waits_until_its_index_is_applied() {
     // By a round of heartbeats, and by a message of its own.
-    for level in [level::BASE, level::READ_CONFIRMATION] {
-        let (cluster, _gates) = cluster(|config| config.read_timeout = NEVER).await;
-        cluster.nodes.iter().for_each(|node| node.store.config().level.activate(level));
+    let by_heartbeats: fn(&mut Config) = |config| {
+        config.read_timeout = NEVER;
+        config.lease_reads = true;
+    };
+    for tune in [by_heartbeats, |config| config.read_timeout = NEVER] {
+        let (cluster, _gates) = cluster(tune).await;
         let (leader, held) = (cluster.nodes[0].region(), cluster.nodes[0].toy.rows.lock().unwrap());
         let written = submit(&cluster);
         let is_shown = |node: &Node| sum(&node.engine, 1) == 1;

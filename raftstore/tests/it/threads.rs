@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use neokv_encoding::level;
 use neokv_raftstore::transport::local::LocalTransport;
 use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
 use neokv_raftstore::{Action, Config, Consistency, ProposeError, ReadError};
@@ -196,7 +195,6 @@ async fn appends_replace_heartbeats_while_a_region_is_busy() {
     let hour = Duration::from_secs(3600);
     let cluster = Cluster::new(|config| {
         (config.election_min, config.election_max) = (hour, hour * 2);
-        config.level.activate(level::MAX);
     });
     let cluster = cluster.await;
     let counter = Arc::new(Heartbeats(AtomicU64::new(0), cluster.nodes[1].store.endpoint()));

@@ -6,9 +6,6 @@
 
 use neokv_encoding::catalog::{Catalog, EXPORT};
 
-/// The format level from which every store obeys a fence.
-pub const LEVEL: u32 = neokv_encoding::level::WRITE_FENCE;
-
 /// The reply to a write. Its code is the one that a Redis answers after `import --cut-over`, so an
 /// application handles both directions alike.
 pub(crate) const REFUSAL: &str = "NOREPLICAS writes are stopped by a cut-over to another server; \

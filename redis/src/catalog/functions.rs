@@ -32,8 +32,8 @@ pub(crate) const STAMPS: &str = "loaded";
 
 /// The stamp for a load that arrives while this catalog is in effect. Workers that start together
 /// and load the same library get the same stamp, so only the first one writes the catalog.
-pub(crate) fn stamp(catalog: &Catalog, level: u32) -> Option<u64> {
-    (level >= neokv_encoding::level::LIBRARY_STAMPS).then_some(catalog.version)
+pub(crate) fn stamp(catalog: &Catalog) -> u64 {
+    catalog.version
 }
 
 /// What the catalog says about a function.
@@ -174,7 +174,7 @@ impl Change<Loaded> {
         catalog: &mut Catalog,
         namespace: u32,
         may_repeat: bool,
-        stamp: Option<u64>,
+        stamp: u64,
     ) -> Result<Reply, CommandError> {
         let (libraries, policy, quotes, reply) = match self {
             Change::Load(it, policy) => {
@@ -191,10 +191,8 @@ impl Change<Loaded> {
             return Ok(reply);
         }
         add(catalog, namespace, libraries, policy, quotes)?;
-        if let Some(stamp) = stamp {
-            for (library, _) in libraries {
-                catalog.insert(namespace, STAMPS, &library.name, stamp.to_string());
-            }
+        for (library, _) in libraries {
+            catalog.insert(namespace, STAMPS, &library.name, stamp.to_string());
         }
         Ok(reply)
     }

@@ -17,7 +17,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use neokv_encoding::catalog::{Catalog, FILE, LEVEL};
+use neokv_encoding::catalog::{Catalog, FILE};
 use neokv_encoding::level::BINDING_CHANGES;
 use neokv_encoding::raft::PeerRole;
 use neokv_meta::api;
@@ -236,16 +236,11 @@ impl CatalogFollower {
         }
     }
 
-    /// Whether the cluster has a catalog. Another store may send it before the level arrives.
-    fn has_catalog(&self) -> bool {
-        self.context.services.level.get() >= LEVEL || self.copy.current().version != 0
-    }
-
     /// Reads the catalog, and returns whether the copy is current. The version of the namespaces
     /// changes with the catalog, so an equal one needs no read.
     async fn read(&self, namespaces: String) -> bool {
         let now = (namespaces, self.copy.current().version);
-        if !self.has_catalog() || self.read_at.lock().as_ref() == Some(&now) {
+        if self.read_at.lock().as_ref() == Some(&now) {
             return true;
         }
         let read = self.copy.refresh().await;
@@ -261,7 +256,7 @@ impl CatalogFollower {
     /// Waits until the store has a catalog, however old. Without one it would not know that the
     /// default user has a password.
     pub(super) async fn known(&self) {
-        while self.has_catalog() && self.copy.known().is_none() {
+        while self.copy.known().is_none() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -297,9 +292,6 @@ impl CatalogFollower {
         // Until the routes have arrived, the level is not known.
         if routes.stores.is_empty() {
             return;
-        }
-        if !self.has_catalog() {
-            return self.copy.confirm(asked);
         }
         let here = self.context.store.id();
         let is_binding = self.context.services.level.get() >= BINDING_CHANGES;

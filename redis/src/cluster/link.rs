@@ -15,13 +15,15 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use neokv_encoding::level;
 use neokv_encoding::region::Epoch;
 use neokv_engine::Health;
 use neokv_meta::api;
+use neokv_meta::observe::health;
 use neokv_meta::registry::MetaError;
-use neokv_raftstore::Store;
 use neokv_raftstore::task;
 use neokv_raftstore::transport::grpc::{GrpcServer, GrpcTransport};
+use neokv_raftstore::{ActiveLevel, Store};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -85,12 +87,17 @@ impl Led {
 /// How long clients wait for fresh namespaces at a start, when the meta servers have just answered.
 const FIRST_HEARTBEAT: Duration = Duration::from_secs(2);
 
+/// What a store says of itself in a cluster of an earlier release.
+const BELOW_FLOOR: &str =
+    "waiting for the format level to rise, which needs every server; see neoctl doctor";
+
 /// A store's connections to its cluster: to the meta servers, and to the other stores.
 pub struct Link {
     transport: GrpcTransport,
     server: GrpcServer,
     namespaces: NamespaceTable,
     catalog: CatalogFollower,
+    level: ActiveLevel,
     /// Whether it has found routes in its directory, and so knows the format level.
     has_routes: bool,
     /// Whether the meta servers had accepted the store before it opened.
@@ -137,10 +144,12 @@ impl Link {
         };
         talk.adopt_routes();
         let talk = task::spawn(talk.run(Arc::clone(context), has_joined, stopped));
-        Link { transport, server, namespaces, catalog, has_routes, has_joined, stop, talk }
+        let level = context.services.level.clone();
+        Link { transport, server, namespaces, catalog, level, has_routes, has_joined, stop, talk }
     }
 
-    /// Waits until clients may come: the store knows who they can be.
+    /// Waits until clients may come: the store knows who they can be, and the format level is one
+    /// at which it serves.
     pub async fn ready(&self) {
         if !self.has_routes {
             // The routes come with the same heartbeat.
@@ -150,8 +159,20 @@ impl Link {
             let fresh = self.namespaces.fresh();
             let _cached_will_do = tokio::time::timeout(FIRST_HEARTBEAT, fresh).await;
         }
+        self.reach_floor().await;
         self.namespaces.known().await;
         self.catalog.known().await;
+    }
+
+    /// Waits until the cluster has [`level::FLOOR`]. Meanwhile the store only replicates.
+    async fn reach_floor(&self) {
+        if self.level.get() < level::FLOOR {
+            health::starting(BELOW_FLOOR);
+            tracing::info!(level = self.level.get(), "{BELOW_FLOOR}");
+        }
+        while self.level.get() < level::FLOOR {
+            tokio::time::sleep(LOOK).await;
+        }
     }
 
     /// Ends the conversation; the store still replicates. Then, when the node has stopped, call

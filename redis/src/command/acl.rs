@@ -8,7 +8,7 @@ pub mod file;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use neokv_encoding::catalog::{LEVEL, USERS};
+use neokv_encoding::catalog::USERS;
 use neokv_resp::Reply;
 use tokio_rustls::rustls::crypto::ring::default_provider;
 
@@ -37,7 +37,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
                 "Delete users, and close their connections on all stores.",
                 arguments: &[string("username").multiple()],
                 help: &["DELUSER <name> [...]", "    Deletes users and closes their connections."],
-                level: LEVEL,
                 roles: &[ForTenants],
                 is_secret: Some(|_, at| at > 1);
             "acl|dryrun", -4, session!(dry_run), [Admin NoScript Loading Stale], "7.0.0",
@@ -102,7 +101,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
                     ("7.0.0", "Takes selectors, and key rules for only reading or writing."),
                 ],
                 help: &["SETUSER <name> [<rule> ...]", "    Creates a user, or changes its rules."],
-                level: LEVEL,
                 roles: &[ForTenants],
                 is_secret: Some(|_, at| at > 1);
             "acl|users", 2, session!(names), [Admin NoScript Loading Stale], "6.0.0",
@@ -112,8 +110,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
                 roles: &[ForTenants];
             "acl|whoami", 2, session!(who_am_i), [NoScript Loading Stale], "6.0.0", "O(1)",
                 "Return the name of this connection's user.",
-                help: &["WHOAMI", "    Returns the name of this connection's user."],
-                level: APPLICATIONS;
+                help: &["WHOAMI", "    Returns the name of this connection's user."];
         };
 };
 

@@ -31,8 +31,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
                 help: &[
                     "GET <count> (SLOW|LARGE-REQUEST|LARGE-REPLY)",
                     "    Returns entries as SLOWLOG GET does, with bytes in the last two logs.",
-                ],
-                level: APPLICATIONS;
+                ];
             "commandlog|help", 2, session!(subcommand_help), [Loading Stale], "8.1.0", "O(1)",
                 "List the COMMANDLOG subcommands.";
             "commandlog|len", 3, session!(count_logged), [Admin Loading Stale], "8.1.0", "O(1)",
@@ -43,8 +42,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
                 tips: &[
                     "request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"
                 ],
-                help: &["LEN <type>", "    Counts the entries."],
-                level: APPLICATIONS;
+                help: &["LEN <type>", "    Counts the entries."];
             "commandlog|reset", 3, session!(forget_logged), [Admin Loading Stale], "8.1.0",
                 "O(N) for N entries",
                 "Remove all entries of a log.",
@@ -52,12 +50,10 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
                     one_of("type", &[token("SLOW"), token("LARGE-REQUEST"), token("LARGE-REPLY")])
                 ],
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-                help: &["RESET <type>", "    Removes all entries."],
-                level: APPLICATIONS;
+                help: &["RESET <type>", "    Removes all entries."];
         };
     "monitor", 1, session!(monitor), [Admin NoScript Loading Stale], "1.0.0", "O(1)",
         "Stream the commands that other clients of the default namespace send to this node.",
-        level: APPLICATIONS,
         roles: &[NotQueued, ShowsTraffic];
     "shutdown", -1, session!(shutdown), [Admin NoScript Loading Stale NoMulti AllowBusy], "1.0.0",
         "O(1)",
@@ -68,7 +64,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
             token("ABORT").optional().since("7.0.0")
         ],
         history: &[("7.0.0", "Accepts `NOW`, `FORCE` and `ABORT`.")],
-        level: APPLICATIONS,
         roles: &[ShutsDown];
     "slowlog", -2, Container, [], "2.2.12", "Depends on which subcommand is run",
         "Inspect the commands that took long on this node.",
@@ -83,8 +78,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
                     "GET [<count>]",
                     "    Returns the newest entries: 10 by default, all for -1. Each has an ID, a",
                     "    Unix time, microseconds, the command, and the client's address and name.",
-                ],
-                level: APPLICATIONS;
+                ];
             "slowlog|help", 2, session!(subcommand_help), [Loading Stale], "6.2.0", "O(1)",
                 "List the SLOWLOG subcommands.";
             "slowlog|len", 2, session!(count_slow), [Admin Loading Stale], "2.2.12", "O(1)",
@@ -92,20 +86,17 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
                 tips: &[
                     "request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"
                 ],
-                help: &["LEN", "    Counts the entries."],
-                level: APPLICATIONS;
+                help: &["LEN", "    Counts the entries."];
             "slowlog|reset", 2, session!(forget_slow), [Admin Loading Stale], "2.2.12",
                 "O(N) for N entries",
                 "Forget the slow commands.",
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-                help: &["RESET", "    Removes all entries."],
-                level: APPLICATIONS;
+                help: &["RESET", "    Removes all entries."];
         };
     "swapdb", 3, session!(swap), [Write Fast], "4.0.0", "O(N) for N open connections",
         "Exchange the contents of two databases of a standalone server.",
         arguments: &[integer("index1"), integer("index2")],
         categories: &["@keyspace", "@dangerous"],
-        level: APPLICATIONS,
         roles: &[SwapsDatabases, NotQueued];
 };
 

@@ -1,7 +1,7 @@
 //! How a command changes the [catalog](crate::catalog).
 
 use neokv_encoding::audit::Actor;
-use neokv_encoding::catalog::{ALIASES, Catalog, INDEXES, LEVEL, LIBRARIES};
+use neokv_encoding::catalog::{ALIASES, Catalog, INDEXES, LIBRARIES};
 use neokv_meta::observe::logging;
 
 use crate::catalog::{ChangeError, Until, fence, stale};
@@ -84,11 +84,6 @@ where
     T: Send + 'static,
     E: FnMut(&mut Catalog) -> Result<T, CommandError> + Send + 'static,
 {
-    let (level, copy) = (host.services().level.get(), host.schema().catalog());
-    async move {
-        if level < LEVEL {
-            return Err(ChangeError::Level);
-        }
-        copy.change(until, edit).await
-    }
+    let copy = host.schema().catalog();
+    async move { copy.change(until, edit).await }
 }

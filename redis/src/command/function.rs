@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use neokv_encoding::catalog::{LEVEL, LIBRARIES, MAX_BYTES};
+use neokv_encoding::catalog::{LIBRARIES, MAX_BYTES};
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
@@ -25,7 +25,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
         "Run a function of a library atomically on the leader; only its writes are replicated.",
         keys: &[counted_at(2, &[Rw, Access, Update]).note("A function may write any key")],
         arguments: &[string("function"), NUMKEYS, KEYS.optional(), ARGS],
-        level: LEVEL,
         roles: &[CallsFunction],
         with_source: Some("fcall");
     "fcall_ro", -3, Evaluated, [ReadOnly NoScript Stale SkipMonitor NoMandatoryKeys], "7.0.0",
@@ -33,7 +32,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
         "Run a function that has the flag no-writes.",
         keys: &[counted_at(2, &[Ro, Access]).note("A function may read any of its keys")],
         arguments: &[string("function"), NUMKEYS, KEYS.optional(), ARGS],
-        level: LEVEL,
         roles: &[CallsFunction],
         with_source: Some("fcall_ro");
     "function", -2, Container, [], "7.0.0", "Depends on which subcommand is run",
@@ -45,28 +43,24 @@ pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
                 arguments: &[string("library-name")],
                 tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
                 help: &["DELETE <library>", "    Deletes a library."],
-                level: LEVEL,
                 roles: &[ChangesLibraries];
             "function|dump", 2, session!(dump), [NoScript], "7.0.0",
                 "O(N) for N bytes of libraries",
                 "Return all libraries as a payload for FUNCTION RESTORE.",
-                help: &["DUMP", "    Returns all libraries as a payload for RESTORE."],
-                level: LEVEL;
+                help: &["DUMP", "    Returns all libraries as a payload for RESTORE."];
             "function|flush", -2, session!(flush), [Write NoScript], "7.0.0",
                 "O(N) for N bytes of libraries",
                 "Delete all libraries on all stores.",
                 arguments: &[one_of("async", &[token("ASYNC"), token("SYNC")]).optional()],
                 tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
                 help: &["FLUSH [ASYNC|SYNC]", "    Deletes all libraries."],
-                level: LEVEL,
                 roles: &[ChangesLibraries];
             "function|help", 2, session!(subcommand_help), [Loading Stale], "7.0.0", "O(1)",
                 "List the FUNCTION subcommands.";
             "function|kill", 2, session!(kill), [NoScript AllowBusy], "7.0.0", "O(1)",
                 "End and undo running functions on all stores. A tenant ends only its own.",
                 tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
-                help: &["KILL", "    Ends the running functions and discards their writes."],
-                level: LEVEL;
+                help: &["KILL", "    Ends the running functions and discards their writes."];
             "function|list", -2, session!(list), [NoScript], "7.0.0",
                 "O(N) for N functions",
                 "List the libraries and their functions.",
@@ -78,15 +72,13 @@ pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
                 help: &[
                     "LIST [LIBRARYNAME <pattern>] [WITHCODE]",
                     "    Lists the libraries and their functions.",
-                ],
-                level: LEVEL;
+                ];
             "function|load", -3, session!(load), [Write DenyOom NoScript], "7.0.0",
                 "O(N) for N bytes of libraries",
                 "Store a library durably, for all stores, and return its name.",
                 arguments: &[token("REPLACE").optional(), string("function-code")],
                 tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
                 help: &["LOAD [REPLACE] <code>", "    Adds a library, or replaces one."],
-                level: LEVEL,
                 roles: &[ChangesLibraries];
             "function|restore", -3, session!(restore), [Write DenyOom NoScript], "7.0.0",
                 "O(N) for N bytes of libraries",
@@ -101,15 +93,13 @@ pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
                     "RESTORE <payload> [FLUSH|APPEND|REPLACE]",
                     "    Adds the libraries that DUMP has returned.",
                 ],
-                level: LEVEL,
                 roles: &[ChangesLibraries];
             "function|stats", 2, session!(stats), [NoScript AllowBusy], "7.0.0",
                 "O(N) for N functions",
                 "Show the function that has been running longest, and count the libraries.",
                 tips: &["nondeterministic_output", "request_policy:all_shards",
                     "response_policy:special"],
-                help: &["STATS", "    Shows a running function, and counts the libraries."],
-                level: LEVEL;
+                help: &["STATS", "    Shows a running function, and counts the libraries."];
         };
 };
 

@@ -7,7 +7,6 @@
 
 pub use neokv_commands::command::import::{CONFLICT, KEY_PREFIX, MORE, NOT_RUN, SPLIT};
 pub use neokv_commands::command::import::{DELETE_EMPTY, KEEP_EMPTY, UNKNOWN_RESULT};
-use neokv_encoding::catalog::LEVEL;
 use neokv_resp::Reply;
 
 use super::declare::{SessionCx, commands, session};
@@ -20,8 +19,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "importmode", -1, session!(importmode), [NoScript], "7.2.0", "O(1)",
         "Stop or resume the removal of this namespace's expired keys, or tell if it is stopped.",
         categories: &["@admin", "@dangerous"],
-        arguments: &[one_of("mode", &[token("ON"), token("OFF")]).optional()],
-        level: LEVEL;
+        arguments: &[one_of("mode", &[token("ON"), token("OFF")]).optional()];
 };
 
 /// Whether a namespace is in import mode.

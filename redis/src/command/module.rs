@@ -1,7 +1,6 @@
 //! MODULE. Nothing can be loaded, but JSON and search are listed as the modules that they are in
 //! Redis, because tools look for those before they send their commands.
 
-use neokv_encoding::level;
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
@@ -13,14 +12,10 @@ pub(super) struct Module {
     pub(super) name: &'static str,
     /// The ACL category of its commands.
     pub(super) category: &'static str,
-    /// The format level from which it is available.
-    pub(super) level: u32,
 }
 
-pub(super) const MODULES: [Module; 2] = [
-    Module { name: "ReJSON", category: "@json", level: level::JSON },
-    Module { name: "search", category: "@search", level: level::SEARCH },
-];
+pub(super) const MODULES: [Module; 2] =
+    [Module { name: "ReJSON", category: "@json" }, Module { name: "search", category: "@search" }];
 
 /// Release 8.0.4, whose filters and JSON.DEL are those of NeoKV. Later ones have options that it
 /// lacks.
@@ -47,7 +42,9 @@ fn list(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
 
 /// The modules whose commands this connection can use, for MODULE LIST and HELLO.
 pub(super) fn available(cx: &SessionCx<'_>) -> Reply {
-    let level = if cx.session.client.is_for_sentinel { 0 } else { cx.host.services().level.get() };
+    if cx.session.client.is_for_sentinel {
+        return Reply::Array(Vec::new());
+    }
     let describe = |module: &Module| {
         let fields = [
             ("name", Reply::bulk(module.name)),
@@ -57,5 +54,5 @@ pub(super) fn available(cx: &SessionCx<'_>) -> Reply {
         ];
         Reply::Map(fields.map(|(name, value)| (Reply::bulk(name), value)).into())
     };
-    Reply::Array(MODULES.iter().filter(|module| level >= module.level).map(describe).collect())
+    Reply::Array(MODULES.iter().map(describe).collect())
 }

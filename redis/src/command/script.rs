@@ -28,27 +28,23 @@ pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
         "Depends on the script",
         "Run a Lua script atomically on the leader; only its writes are replicated.",
         keys: &[counted_at(2, &[Rw, Access, Update]).note("A script may write any key")],
-        arguments: &[string("script"), NUMKEYS, KEYS.optional(), ARGS],
-        level: APPLICATIONS;
+        arguments: &[string("script"), NUMKEYS, KEYS.optional(), ARGS];
     "eval_ro", -3, Evaluated, [ReadOnly NoScript Stale SkipMonitor NoMandatoryKeys], "7.0.0",
         "Depends on the script",
         "Run a Lua script that may not write.",
         keys: &[counted_at(2, &[Ro, Access]).note("A script may read any of its keys")],
-        arguments: &[string("script"), NUMKEYS, KEYS.optional(), ARGS],
-        level: APPLICATIONS;
+        arguments: &[string("script"), NUMKEYS, KEYS.optional(), ARGS];
     "evalsha", -3, Evaluated, [NoScript Stale SkipMonitor NoMandatoryKeys], "2.6.0",
         "Depends on the script",
         "Run the cached script that has this SHA-1 digest.",
         keys: &[counted_at(2, &[Rw, Access, Update])],
         arguments: &[string("sha1"), NUMKEYS, KEYS.optional(), ARGS],
-        level: APPLICATIONS,
         with_source: Some("eval");
     "evalsha_ro", -3, Evaluated, [ReadOnly NoScript Stale SkipMonitor NoMandatoryKeys], "7.0.0",
         "Depends on the script",
         "Run a cached script that may not write.",
         keys: &[counted_at(2, &[Ro, Access])],
         arguments: &[string("sha1"), NUMKEYS, KEYS.optional(), ARGS],
-        level: APPLICATIONS,
         with_source: Some("eval_ro");
     "script", -2, Container, [], "2.6.0", "Depends on which subcommand is run",
         "Manage cached and running Lua scripts.",
@@ -57,8 +53,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
                 "Tell for each digest whether this node has its script.",
                 arguments: &[string("sha1").multiple()],
                 tips: &["request_policy:all_shards", "response_policy:agg_logical_and"],
-                help: &["EXISTS <sha1> [...]", "    Tells which of these scripts are cached."],
-                level: APPLICATIONS;
+                help: &["EXISTS <sha1> [...]", "    Tells which of these scripts are cached."];
             "script|flush", -2, session!(flush), [NoScript], "2.6.0", "O(N) for N cached scripts",
                 "Empty this namespace's script cache on all reachable stores.",
                 arguments: &[
@@ -67,28 +62,24 @@ pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
                 history: &[("6.2.0", "Takes `ASYNC` and `SYNC`.")],
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 help: &["FLUSH [ASYNC|SYNC]", "    Empties the script cache."],
-                level: APPLICATIONS,
                 roles: &[FlushesScripts];
             "script|help", 2, session!(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
                 "List the SCRIPT subcommands.";
             "script|kill", 2, session!(kill), [NoScript AllowBusy], "2.6.0", "O(1)",
                 "End and undo running scripts on all stores. A tenant ends only its own.",
                 tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
-                help: &["KILL", "    Ends the running scripts and discards their writes."],
-                level: APPLICATIONS;
+                help: &["KILL", "    Ends the running scripts and discards their writes."];
             "script|load", 3, session!(load), [NoScript Stale], "2.6.0",
                 "O(N) for a script of N bytes",
                 "Compile a script, cache it on all reachable stores and return its digest.",
                 arguments: &[string("script")],
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 help: &["LOAD <script>", "    Caches a script for EVALSHA without running it."],
-                level: APPLICATIONS,
                 roles: &[LoadsScript];
             "script|show", 3, session!(show), [NoScript], "8.0.0", "O(1)",
                 "Return the source of a script that this node has cached.",
                 arguments: &[string("sha1")],
-                help: &["SHOW <sha1>", "    Returns the source of a cached script."],
-                level: APPLICATIONS;
+                help: &["SHOW <sha1>", "    Returns the source of a cached script."];
         };
 };
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use neokv_commands::command::documents::check_path;
 use neokv_encoding::catalog::{Catalog, INDEXES};
-use neokv_encoding::level::{INDEX_OPTIONS, SEARCH, SEARCH_CHANGES};
+use neokv_encoding::level::{INDEX_OPTIONS, SEARCH_CHANGES};
 use neokv_resp::Reply;
 use neokv_search::{Definition, KeyType, Search};
 
@@ -33,7 +33,7 @@ const COST: &str = "O(N) for N matching documents";
 const MAX_NAME_BYTES: usize = 1024;
 
 /// The commands of this file.
-pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: SEARCH;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic;
     "ft.create", -5, session!(create), [Write DenyOom NoScript], "8.0.0",
         "O(1); the existing keys are indexed in the background",
         "Create a search index on the hashes or JSON documents with some prefixes.",
@@ -114,7 +114,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: SEARCH;
         roles: &[UsesIndexes];
     "ft.cursor", -2, Container, [], "8.0.0", "Depends on which subcommand is run",
         "Read the rest of an aggregation.",
-        subcommands: commands! { Generic, level: SEARCH;
+        subcommands: commands! { Generic;
             "ft.cursor|del", 4, session!(close_cursor), [ReadOnly NoScript], "8.0.0",
                 "O(1)",
                 "Discard the rest of an aggregation.",

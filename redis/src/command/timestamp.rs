@@ -1,12 +1,10 @@
 //! TIMESTAMP, which Redis does not have: see [`crate::catalog::timestamps`].
 
-use neokv_encoding::catalog::LEVEL;
 use neokv_resp::Reply;
 
 use super::declare::{SessionCx, commands, session};
 use super::{Args, Command, CommandResult, args};
 use crate::access::schema::LOADING;
-use crate::catalog::ChangeError;
 use crate::catalog::timestamps::MAX_COUNT;
 use crate::error::CommandError;
 use crate::number;
@@ -25,10 +23,6 @@ fn timestamp(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         [count] => Some(parse_count(count)?),
         _ => return Err(CommandError::WrongArity("timestamp")),
     };
-    // The high-water mark reaches a standalone server's disk and all backups in the catalog.
-    if cx.host.services().level.get() < LEVEL {
-        return Err(ChangeError::Level.into());
-    }
     // The backup's mark may not be restored yet.
     if cx.host.schema().is_loading() {
         return Err(CommandError::custom(LOADING));

@@ -11,23 +11,19 @@ use crate::session::queue::Queue;
 pub(crate) const COMMANDS: &[Command] = commands! { Transactions;
     "multi", 1, session!(multi), [NoScript Loading Stale Fast AllowBusy], "1.2.0", "O(1)",
         "Queue the following commands until EXEC or DISCARD.",
-        level: APPLICATIONS,
         roles: &[BeginsTransaction];
     "exec", 1, session!(exec), [NoScript Loading Stale SkipSlowlog], "1.2.0",
         "Depends on what was queued",
         "Run the queued commands atomically; nil if a watched key has changed.",
-        level: APPLICATIONS,
         roles: &[RunsTransaction];
     "discard", 1, session!(discard), [NoScript Loading Stale Fast AllowBusy], "2.0.0",
         "O(N) for N queued commands",
         "Drop the queued commands and all watches.",
-        level: APPLICATIONS,
         roles: &[DiscardsTransaction];
     "watch", -2, Evaluated, [NoScript Loading Stale Fast AllowBusy], "2.2.0", "O(1) per key",
         "Make the next EXEC fail if one of these keys changes before it.",
         keys: &[all(&[Ro])],
         arguments: &[KEYS],
-        level: APPLICATIONS,
         roles: &[Watches];
     "unwatch", 1, session!(unwatch), [NoScript Loading Stale Fast AllowBusy], "2.2.0", "O(1)",
         "Drop all watches of this connection.";

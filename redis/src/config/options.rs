@@ -348,7 +348,7 @@ options! {
     journal_retention: Duration = "journal-retention", Storage,
         Time { unit: Seconds, min: 0, max: 31_536_000 }, "0", "journal-retention",
         "How long the change journal keeps changes, in seconds. 0 disables it and deletes it. \
-         Requires format level 6. Use the same value on all stores. A value from CONFIG SET \
+         Use the same value on all stores. A value from CONFIG SET \
          overrides it, also after restarts.";
     journal_size: u64 = "journal-size", Storage,
         Bytes { min: 1024, max: 1024 * GIB }, "4gb", "journal-size",
@@ -365,7 +365,7 @@ options! {
         Bytes { min: 0, max: 4096 }, "1024", "packed-bytes",
         "Maximum bytes of a hash, set, sorted set or list that is packed into one record. It may \
          have one element for every 16 of them. 0 stores each element in its own row. The leader's \
-         value applies. Requires format level 8.";
+         value applies.";
     write_behind: usize = "write-behind", Storage,
         Bytes { min: 0, max: 64 * GIB }, "0", "write-behind",
         "Maximum size of the dirty rows in the row cache; at the limit, writes wait. A larger \
@@ -435,7 +435,7 @@ options! {
     notify_keyspace_events: String = "notify-keyspace-events", Runtime, Text, "",
         "notify-keyspace-events",
         "Keyspace notifications to publish, as the letters of Redis, such as Ex or KEA. Empty \
-         disables them. They slow down writes and require format level 4. Use the same value on \
+         disables them. They slow down writes. Use the same value on \
          all stores. A value from CONFIG SET overrides it, also after restarts.";
 
     metrics_bind: Option<SocketAddr> = "metrics-bind", Observe, Listen, "off", "metrics-bind",

@@ -21,8 +21,8 @@ use super::groups::Requests;
 use super::run::{Checkpoint, Deferral, Run};
 use crate::catalog::fence::REFUSAL;
 use crate::clients::pubsub::Message;
+use crate::command::CommandResult;
 use crate::command::declare::{Role, Scope};
-use crate::command::{CommandResult, scan};
 use crate::error::CommandError;
 use crate::machine::{LogCommand, Statement};
 use crate::peers::rpc::Reroute;
@@ -172,16 +172,15 @@ impl Run<'_> {
         &mut self,
         Statement { command, args, .. }: &Statement,
     ) -> Result<(), CommandError> {
-        let (slots, may_lock) =
-            (self.cx.descriptor.slots, self.evaluator.services.may_lock_regions());
-        let slot = scan::routed_slot(command, args, self.cx.level);
+        let slots = self.cx.descriptor.slots;
+        let may_lock = self.evaluator.services.may_span();
         let is_here = match command.scope() {
             Scope::EveryRegion(_) if self.is_spanning() => may_lock,
-            Scope::Slot(_) if self.is_spanning() => {
-                may_lock && (slot.is_none() || command.is(Role::ScansSlots))
+            Scope::Slot(slot) if self.is_spanning() => {
+                may_lock && (slot(args).is_none() || command.is(Role::ScansSlots))
             }
             Scope::EveryRegion(_) => slots == SlotRange::ALL,
-            Scope::Slot(_) => slot.is_none_or(|slot| slots.contains(slot)),
+            Scope::Slot(slot) => slot(args).is_none_or(|slot| slots.contains(slot)),
             Scope::Keys | Scope::Server => true,
         };
         if is_here {

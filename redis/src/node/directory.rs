@@ -14,6 +14,7 @@ use std::num::NonZeroU64;
 use std::sync::{Arc, OnceLock};
 
 use neokv_encoding::identity::Identity;
+use neokv_encoding::level::FLOOR;
 use neokv_engine::{Engine, EngineError, Options};
 use neokv_raftstore::fence::{Fence, FenceError};
 use neokv_raftstore::monitor::Monitor;
@@ -24,6 +25,17 @@ use super::resources::Resources;
 use crate::config::{Config, DamagedLog};
 use crate::process::identity;
 use crate::process::open_files::OpenFiles;
+
+/// Refuses a `--format-level` below the floor, before anything is written: the operator wants a way
+/// back that would be lost. A directory at the floor has lost that already.
+fn check_format_level(config: &Config) -> Result<(), NodeError> {
+    let asked = u32::try_from(config.format_level).unwrap_or(u32::MAX);
+    let stored = || neokv_engine::identity::stored_format_level(&config.dir);
+    if (1..FLOOR).contains(&asked) && stored().is_none_or(|level| level < FLOOR) {
+        return Err(NodeError::LevelTooLow(asked));
+    }
+    Ok(())
+}
 
 /// A data directory that this process has claimed.
 pub struct Directory {
@@ -45,6 +57,7 @@ impl Directory {
     pub async fn open(config: &Config) -> Result<Directory, NodeError> {
         let config = config.clone();
         let opening = neokv_raftstore::spawn_blocking(move || {
+            check_format_level(&config)?;
             let at = |source| NodeError::Directory { dir: config.dir.clone(), source };
             let engine = Engine::open(&config.dir, &engine_options(&config)).map_err(at)?;
             let known = neokv_engine::identity::read(&engine).map_err(at)?;
@@ -75,10 +88,9 @@ impl Directory {
     /// Records a start as a store of a cluster. Returns what keeps the store from voting with a
     /// stale directory, and from leading with a wrong clock or a stalled disk.
     pub(crate) async fn start_run(&self) -> Result<(Arc<Fence>, Arc<Monitor>), NodeError> {
-        let (engine, level) = (self.engine.clone(), self.level.clone());
+        let engine = self.engine.clone();
         let is_trusted = self.config.trust_directory;
-        let opened =
-            neokv_raftstore::spawn_blocking(move || Fence::open(&engine, level, is_trusted));
+        let opened = neokv_raftstore::spawn_blocking(move || Fence::open(&engine, is_trusted));
         let fence = match opened.await.map_err(|error| NodeError::Crashed(error.to_string()))? {
             Ok(fence) => fence,
             Err(FenceError::Io(source)) => {

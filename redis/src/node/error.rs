@@ -97,6 +97,9 @@ pub enum NodeError {
         /// Its path.
         file: PathBuf,
     },
+    /// `--format-level` asks to keep a directory readable by a release that is too old.
+    #[error("this release cannot serve at format level {0}, and has changed nothing")]
+    LevelTooLow(u32),
     /// An address for clients cannot be listened on.
     #[error(transparent)]
     Listen(#[from] ListenError),
@@ -203,6 +206,7 @@ impl NodeError {
                 (format!("socket {}", path.display()), source.to_string())
             }
             NodeError::ForeignSave { file } => (file.display().to_string(), self.to_string()),
+            NodeError::LevelTooLow(_) => ("--format-level".to_owned(), self.to_string()),
             NodeError::Metrics(error) => (format!("address {}", error.address), error.why.clone()),
             NodeError::Tls(error) => ("client TLS configuration".to_owned(), error.to_string()),
             NodeError::Stale { why } | NodeError::FoundStale { why } => {
@@ -263,6 +267,9 @@ impl NodeError {
             NodeError::SentinelPort(_) => "use a different --sentinel-port (0 picks a free one)",
             NodeError::UnixSocket { .. } => SOCKET_PATH,
             NodeError::ForeignSave { .. } => IMPORT,
+            NodeError::LevelTooLow(_) => {
+                "back up the directory, then remove --format-level; or stay on release 0.1.6"
+            }
             NodeError::NotSaved => "see the log for the cause, then start the server and send SAVE",
             NodeError::Metrics(_) => "use a different --metrics-bind address, or omit the option",
             NodeError::Tls(_) => {

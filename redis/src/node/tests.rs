@@ -148,13 +148,9 @@ async fn a_scan_goes_through_all_regions_once() {
 }
 
 #[tokio::test]
-async fn below_level_7_keys_of_one_write_must_be_in_one_region() {
-    let mut server = Fixture::start(&["--format-level=6"]).await;
+async fn in_cluster_mode_keys_of_one_write_must_be_in_one_slot() {
+    let mut server = Fixture::start(&[]).await;
     let crossing = "CROSSSLOT Keys in request don't hash to the same slot";
-    let [first, second, _] = KEYS;
-    assert_eq!(server.text(&format!("MSET {first} 1 {second} 2")).await, crossing);
-    assert_eq!(server.text("DBSIZE").await, "0", "nothing of a refused command takes effect");
-    assert_eq!(server.text("MSET {a}1 1 {a}2 2").await, "OK");
     // Two keys with different slots of one Region: allowed, unless the server speaks as a cluster
     // node.
     let near = (0..).map(|n| format!("near:{n}"));
@@ -164,6 +160,7 @@ async fn below_level_7_keys_of_one_write_must_be_in_one_region() {
     server.stop().await;
     let mut server = Fixture::start(&["--cluster-mode"]).await;
     assert_eq!(server.text(&line).await, crossing);
+    assert_eq!(server.text("DBSIZE").await, "0", "nothing of a refused command takes effect");
     assert_eq!(server.text("MSET {a}1 1 {a}2 2").await, "OK");
     server.stop().await;
 }

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use neokv_encoding::level;
+use neokv_raftstore::Backoff;
 use neokv_raftstore::transport::{Transport, TransportError};
-use neokv_raftstore::{ActiveLevel, Backoff};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::watch;
@@ -18,9 +17,6 @@ use crate::peers::rpc::{
     Action, Body, Call, Empty, Item, MAX_ELEMENTS, Notices, Position, Response, Resync,
 };
 use crate::process::identity;
-
-/// The format level from which proxies share their subscribers and clients.
-pub(super) const ONE_SERVER: u32 = level::CORRECTIONS;
 
 /// Bytes that a waiting notice takes besides its text.
 const OVERHEAD: usize = 192;
@@ -45,7 +41,6 @@ pub(super) struct Outbox {
     transport: Arc<dyn Transport>,
     /// Whose counts are sent if the store asks for them. Dangling unless this store is a proxy.
     pubsub: Weak<PubSub>,
-    level: ActiveLevel,
     /// Bytes that may wait.
     limit: usize,
     queue: Mutex<Queue>,
@@ -76,11 +71,11 @@ impl Outbox {
     pub(super) fn new(
         [from, to]: [u64; 2],
         transport: Arc<dyn Transport>,
-        (pubsub, level): (Weak<PubSub>, ActiveLevel),
+        pubsub: Weak<PubSub>,
         limit: usize,
     ) -> Outbox {
         let (run, (queue, progress)) = (identity::random(), Default::default());
-        Outbox { from, to, run, transport, pubsub, level, limit, queue, progress }
+        Outbox { from, to, run, transport, pubsub, limit, queue, progress }
     }
 
     /// Adds a notice of the namespace `owner`, for which its clients may have to wait. True if the
@@ -132,7 +127,8 @@ impl Outbox {
             let (first, notices) = self.queue.lock().next_batch();
             let (began, next) = (Instant::now(), first + notices.len() as u64);
             let has_notices = !notices.is_empty();
-            let call = self.call(Body::Notices(Notices { first: self.at(first), items: notices }));
+            let call =
+                Call::new(None, Body::Notices(Notices { first: self.at(first), items: notices }));
             let is_repeated = |_: &TransportError| {
                 self.stall();
                 has_notices
@@ -164,8 +160,7 @@ impl Outbox {
     async fn deliver(&self, call: &Call, next: u64) -> Result<(), TransportError> {
         let response = call.send(&*self.transport, self.to).await?;
         let needs_resync = matches!(response, Response::Ack(ack) if ack.needs_resync);
-        // Below the level no changes would follow, and the copy would go stale.
-        if !needs_resync || self.level.get() < ONE_SERVER {
+        if !needs_resync {
             return Ok(());
         }
         let counts = self.pubsub.upgrade().map(|pubsub| pubsub.counts()).unwrap_or_default();
@@ -177,11 +172,7 @@ impl Outbox {
             room.checked_sub(item.encoded_len()).inspect(|left| room = *left).is_some()
         });
         let resync = Resync { next: self.at(next), counts: counts.take(MAX_ELEMENTS).collect() };
-        self.call(Body::Resync(resync)).send(&*self.transport, self.to).await.map(drop)
-    }
-
-    fn call(&self, request: Body) -> Call {
-        Call::new(self.level.get(), None, request)
+        Call::new(None, Body::Resync(resync)).send(&*self.transport, self.to).await.map(drop)
     }
 
     fn at(&self, number: u64) -> Option<Position> {

@@ -165,11 +165,6 @@ impl Context {
         self.store.config().level.get()
     }
 
-    /// Whether the change journal is enabled here, at a format level that has it.
-    pub(crate) fn has_journal(&self) -> bool {
-        self.services.feed().is_enabled() && self.level() >= neokv_encoding::level::JOURNAL
-    }
-
     /// Whether the disk has had reads for seconds, and finished none.
     pub(crate) fn is_disk_stalled(&self) -> bool {
         self.store.read_pool().stats().stalled > self.store.config().stall_timeout

@@ -73,7 +73,6 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
     let not_ready = services.admin.readiness.reasons(&context.schema);
     let catalog = context.schema.catalog().current();
     Activity {
-        level: context.level(),
         blocked_clients: clients.iter().filter(|client| client.is_blocked()).count(),
         pause: services.admin.pause.left(),
         blocking_keys: context.evaluator.interests().awaited_keys(),

@@ -42,8 +42,6 @@ pub struct Facts {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Activity {
-    /// The active format level.
-    pub(crate) level: u32,
     /// Connections that wait in a blocking command, or for the end of a pause.
     pub blocked_clients: usize,
     /// What is left of a CLIENT PAUSE, and whether it also holds reads back.

@@ -8,7 +8,6 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use neokv_commands::command::declare::Role;
 use neokv_commands::command::import::{Inner, inner_commands};
-use neokv_encoding::level;
 use neokv_raftstore::ActiveLevel;
 
 use crate::access::databases::Databases;
@@ -85,12 +84,7 @@ impl Services {
     /// Whether the keys of a request may be in several Regions. A store that redirects its clients
     /// does not follow the changes of others' keys, so it could not invalidate what they cache.
     pub(crate) fn may_span(&self) -> bool {
-        self.serves_all && !self.cluster_mode && self.level.get() >= neokv_encoding::level::SPANNING
-    }
-
-    /// Whether such a request may also need all keys of its namespace.
-    pub(crate) fn may_lock_regions(&self) -> bool {
-        self.may_span() && self.level.get() >= neokv_encoding::level::REGION_LOCKS
+        self.serves_all && !self.cluster_mode
     }
 
     /// The quotas and shares of the namespaces.
@@ -113,7 +107,7 @@ impl Services {
 
     /// Whether writes send keyspace notifications.
     pub fn notifies(&self) -> bool {
-        self.events.get().selects_any() && self.level.get() >= level::APPLICATIONS
+        self.events.get().selects_any()
     }
 
     /// Hands a message to its subscribers on this node, and returns their number. Matching it and
@@ -157,13 +151,6 @@ impl Services {
             _ => {}
         }
         let index = parse_database(word)?;
-        if self.level.get() < level::APPLICATIONS {
-            return Err(CommandError::unsupported(format!(
-                "ERR databases other than 0 need format level {}; finish the upgrade with neoctl \
-                 meta level",
-                level::APPLICATIONS
-            )));
-        }
         self.databases.check(namespace, index).map(|()| index)
     }
 
@@ -218,7 +205,7 @@ impl Services {
     /// one.
     pub fn all_databases(&self, stored: u32) -> Option<u16> {
         let owner = self.databases.owner(stored);
-        if self.level.get() < level::APPLICATIONS || database_of(owner) != 0 {
+        if database_of(owner) != 0 {
             return None;
         }
         let available = (0..DATABASES).filter(|index| self.databases.is_available(owner, *index));

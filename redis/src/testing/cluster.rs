@@ -83,6 +83,10 @@ impl Cluster {
                 proxy,
             };
             let mut node = Node::open(store_settings(&dir, options), deployment).await.unwrap();
+            // As the meta servers would.
+            let store = &node.context().store;
+            neokv_engine::identity::raise_format_level(store.engine(), level::MAX).unwrap();
+            store.config().level.activate(level::MAX);
             let endpoint: Arc<dyn Endpoint> =
                 Arc::new(NodeEndpoint::new(Arc::clone(node.context())));
             network.join(id, &endpoint);
@@ -178,21 +182,6 @@ impl Cluster {
 
     pub fn port(&self, node: u64) -> u16 {
         self.members[&node].port
-    }
-
-    /// Activates the last level at which stores call each other in RESP. The long run takes the
-    /// newest level, so that the same tests cover protobuf.
-    pub fn activate_recent(&self) {
-        let is_long = std::env::var_os("NEOKV_TEST_LONG").is_some();
-        self.activate(if is_long { level::MAX } else { level::CORRECTIONS });
-    }
-
-    /// Activates a format level on all nodes, as the meta servers would.
-    pub fn activate(&self, level: u32) {
-        for store in self.members.keys().map(|id| self.store(*id)) {
-            neokv_engine::identity::raise_format_level(store.engine(), level).unwrap();
-            store.config().level.activate(level);
-        }
     }
 
     pub fn endpoint(&self, node: u64) -> &Arc<dyn Endpoint> {

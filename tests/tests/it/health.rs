@@ -394,9 +394,13 @@ fn info_says_when_it_has_not_counted_all_keys() {
 
 #[test]
 fn a_namespace_whose_keys_another_would_see_is_removed_only_when_empty() {
-    // Later levels reserve this ID for database 1 of namespace 7.
-    let (cluster, id) = (Scenario::with_meta(&["--format-level=3"], &["--proxy"]), (1 << 24) + 7);
+    // This ID is that of database 1 of namespace 7. Only the restore of an old backup may use it.
+    let cluster = Scenario::with_meta(&[], &["--proxy"]);
+    let id = (1 << 24) + 7;
+    let restore = Restore { backup: "old".into(), is_loading: false };
+    cluster.meta().change(Change::Restore(restore.clone())).unwrap();
     cluster.put_namespace(id, "old", "token").unwrap();
+    cluster.meta().change(Change::EndRestore(restore)).unwrap();
     let mut client = Connection::open_at(cluster.address(0).unwrap(), DEADLINE).unwrap();
     until("the store knows the token", || ask(&mut client, "AUTH token") == "OK");
     assert_eq!([ask(&mut client, "SET k v"), cluster.call("SET other v")], ["OK", "OK"]);

@@ -256,29 +256,6 @@ fn an_approximate_trim_with_a_policy_keeps_to_its_limit() {
     check(&mut server.connect().unwrap(), &lines);
 }
 
-#[test]
-fn below_their_format_level_they_are_refused_and_change_nothing() {
-    let server = neokv(&["--format-level=6"]);
-    let client = &mut server.connect().unwrap();
-    check(client, &[("SET a v", "OK"), ("XADD x 1 f v", "\"1-0\""), ("XGROUP CREATE x g 0", "OK")]);
-    let before = ["DUMP a", "DUMP x"].map(|line| ask(client, line));
-    let lines = "DELEX a; DIGEST a; SET a w IFNE u; SET a w IFDEQ 0; SET a w IFDNE 0; \
-        BITOP DIFF a a a; BITOP DIFF1 a a a; BITOP ANDOR a a b; BITOP ONE a a a; XDELEX x IDS 1 1; \
-        XACKDEL x g IDS 1 1; XADD x KEEPREF 2 f v; XTRIM x MAXLEN 0 DELREF; \
-        XREADGROUP GROUP g c BLOCK 0 CLAIM 0 STREAMS x >";
-    for line in lines.split("; ") {
-        for way in ["", "EVAL 'return redis.call(unpack(ARGV))' 0"] {
-            let reply = ask(client, &format!("{way} {line}"));
-            assert!(reply.contains("needs format level 7"), "{way} {line}: {reply}");
-        }
-    }
-    assert_eq!(["DUMP a", "DUMP x"].map(|line| ask(client, line)), before);
-    // An import has had policies since level 6, and trims exactly with any of them.
-    check(client, &[("XADD x 2 f v", "\"2-0\"")]);
-    send(client, "IMPORTAPPLY p '' 1 16384 0 7 XTRIM x ACKED KEEPREF MAXLEN ~ 1");
-    check(client, &[("XLEN x", "1")]);
-}
-
 /// Checks that a blocked XREADGROUP with CLAIM wakes when an entry is due, and for a new one.
 fn waiters_claim(server: &Server) {
     let (client, rescuer) = (&mut server.connect().unwrap(), &mut server.connect().unwrap());

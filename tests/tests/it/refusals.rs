@@ -4,10 +4,7 @@
 use neokv_resp::client::Value;
 use neokv_tests::client::Connection;
 
-use crate::support::{ask, check, neokv, show};
-
-/// A format level at which transactions are refused.
-const OLD_LEVEL: &[&str] = &["--format-level", "2"];
+use crate::support::{check, neokv, show};
 
 /// Sends all lines at once, and returns the replies.
 fn pipeline(connection: &mut Connection, lines: &[&str]) -> Vec<String> {
@@ -50,74 +47,6 @@ fn a_transaction_that_ends_without_exec_has_no_effect() {
     assert_eq!(replies[2], "OK", "{replies:?}");
     assert!(c.receive().is_err(), "QUIT ends the connection");
     check(&mut server.connect().unwrap(), &[("EXISTS a", "0")]);
-}
-
-#[test]
-fn nothing_of_a_refused_transaction_takes_effect() {
-    let server = neokv(OLD_LEVEL);
-    let mut c = server.connect().unwrap();
-    check(&mut c, &[("SET n 0", "OK"), ("SET other 0", "OK")]);
-    let lines = [
-        "MULTI",
-        "INCR n",
-        "GET n",
-        "PING",
-        "NOSUCH",
-        "GET",
-        "FLUSHALL",
-        "SELECT 0",
-        "MULTI",
-        "WATCH n",
-        "CLIENT SETNAME inside",
-        "EXEC",
-    ];
-    let replies = pipeline(&mut c, &lines);
-    assert_all_refused(&lines, &replies);
-    assert!(replies[0].contains("format level"), "{}", replies[0]);
-    assert!(replies[0].contains("DISCARD"), "it says what to do: {}", replies[0]);
-    assert_eq!(
-        replies.last().unwrap(),
-        "-EXECABORT Transaction discarded because of previous errors."
-    );
-    // After EXEC the connection is as it was before MULTI.
-    check(
-        &mut c,
-        &[("GET n", "\"0\""), ("INCR n", "1"), ("DBSIZE", "2"), ("CLIENT GETNAME", "nil")],
-    );
-    let lines = ["multi", "INCR n", "DISCARD", "INCR other"];
-    let replies = pipeline(&mut c, &lines);
-    assert_all_refused(&lines[..3], &replies[..3]);
-    assert_eq!(replies[3], "1");
-    check(&mut c, &[("GET n", "\"1\"")]);
-}
-
-/// The commands may arrive long after the refusal was read: only the client ends the transaction.
-#[test]
-fn a_refused_transaction_ends_with_exec_discard_reset_or_the_connection() {
-    let server = neokv(OLD_LEVEL);
-    for end in ["EXEC", "DISCARD", "RESET"] {
-        let mut c = server.connect().unwrap();
-        assert!(ask(&mut c, "MULTI").starts_with("-ERR "));
-        for _ in 0..3 {
-            assert!(ask(&mut c, "SET a 1").starts_with("-ERR "));
-        }
-        let reply = ask(&mut c, end);
-        assert_eq!(reply == "RESET", end == "RESET", "{reply}");
-        check(&mut c, &[("SET a 1", "OK"), ("DEL a", "1")]);
-    }
-    let mut c = server.connect().unwrap();
-    let replies = pipeline(&mut c, &["MULTI", "SET a 1", "QUIT"]);
-    assert_eq!(replies[2], "OK", "{replies:?}");
-    assert!(c.receive().is_err(), "QUIT ends the connection");
-    check(&mut server.connect().unwrap(), &[("EXISTS a", "0")]);
-}
-
-#[test]
-fn watched_keys_are_refused_without_a_trap() {
-    let server = neokv(OLD_LEVEL);
-    let mut c = server.connect().unwrap();
-    assert!(ask(&mut c, "WATCH a b").contains("format level"));
-    check(&mut c, &[("SET a 1", "OK"), ("UNWATCH", "OK")]);
 }
 
 #[test]

@@ -24,15 +24,13 @@ fn expect_event(connect: impl Fn() -> Connection) {
 }
 
 #[test]
-fn a_standalone_server_keeps_them_from_level_5() {
-    let mut server = neokv(&["--format-level=4"]);
-    for (arguments, is_kept) in [(&[][..], false), (&["--notify-keyspace-events=Kx"], true)] {
-        assert_eq!(ask(&mut server.connect().unwrap(), SET), "OK");
-        server.kill().unwrap();
-        server.set_arguments(arguments);
-        server.restart().unwrap();
-        assert_eq!(is_set(&ask(&mut server.connect().unwrap(), GET)), is_kept);
-    }
+fn a_standalone_server_keeps_them() {
+    let mut server = neokv(&[]);
+    assert_eq!(ask(&mut server.connect().unwrap(), SET), "OK");
+    server.kill().unwrap();
+    server.set_arguments(&["--notify-keyspace-events=Kx"]);
+    server.restart().unwrap();
+    assert!(is_set(&ask(&mut server.connect().unwrap(), GET)));
     expect_event(|| server.connect().unwrap());
     assert!(server.log().contains("CONFIG SET overrides --notify-keyspace-events"));
 

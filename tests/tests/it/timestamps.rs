@@ -12,7 +12,7 @@ use neokv_tests::process::Server;
 
 use crate::backup::{path, run};
 use crate::scenario::Scenario;
-use crate::support::{array, ask, check, neokv, send, text, until};
+use crate::support::{array, check, neokv, send, text, until};
 
 /// Less than the hour beyond which a standalone server refuses to start.
 const SET_BACK_MS: i64 = -1_800_000;
@@ -60,8 +60,6 @@ fn a_timestamp_is_the_time_and_a_counter() {
             ("TIMESTAMP 1 2", "-ERR wrong number of arguments for 'timestamp' command"),
         ],
     );
-    let old = neokv(&["--format-level=4"]);
-    assert!(ask(&mut old.connect().unwrap(), "TIMESTAMP").contains("needs format level 5"));
 }
 
 #[test]

@@ -22,7 +22,6 @@ pub(super) fn without_commits<T>(
     limit: Duration,
     work: impl FnOnce() -> T,
 ) -> T {
-    // A store of an earlier release does not know the request, and has no such transactions.
     let tell = |request: ToolRequest| drop(on_all(sessions, |it| it.call::<()>(request.clone())));
     tell(ToolRequest::HoldCommits(limit.as_millis().try_into().unwrap_or(u64::MAX)));
     let result = work();

@@ -138,9 +138,7 @@ fn open(target: &dyn Target, address: &str) -> Result<Store, BackupError> {
     let failed = |why: String| InspectError::Server { place: address.into(), why };
     let session = target.session_at(address)?;
     let identity = Source::online(&session, 0)?.identity;
-    let routes = read(&session, routes::FILE).map_err(|error| {
-        failed(format!("{}; stores of release 0.1.2 need the meta servers", error.why()))
-    })?;
+    let routes = read(&session, routes::FILE).map_err(|error| failed(error.why()))?;
     let (identity, routes) =
         identity.zip(routes).ok_or_else(|| failed("this is not a store of a cluster".into()))?;
     Ok(Store { id: identity.store_id, cluster: identity.cluster_id, session, routes })

@@ -1,8 +1,7 @@
 //! Turning the forms in which Redis and Valkey replicate writes into those that NeoKV applies.
 //!
 //! A source replicates only the writes that had an effect, so a condition on a whole command has
-//! held and can be dropped. Commands of format level 7 are translated too, because the target may
-//! be at a lower one.
+//! held and can be dropped.
 
 use bytes::Bytes;
 
@@ -90,22 +89,6 @@ fn remove(words: &mut Vec<Bytes>, at: usize, count: usize) {
 fn drop_comparison(words: &mut Vec<Bytes>) {
     if let Some(at) = find(words, 3, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"]) {
         remove(words, at, 2);
-    }
-}
-
-/// Whether a translated command is an XADD or XTRIM with the option ACKED.
-pub(super) fn is_acked_trim(name: &str, words: &[Bytes]) -> bool {
-    if !matches!(name, "xadd" | "xtrim") {
-        return false;
-    }
-    let mut at = 2;
-    loop {
-        at += match one_of(words.get(at), &["ACKED", "NOMKSTREAM", "MAXLEN", "MINID"]) {
-            None => return false,
-            Some("ACKED") => return true,
-            Some("NOMKSTREAM") => 1,
-            Some(_) => 2 + usize::from(one_of(words.get(at + 1), &["=", "~"]).is_some()),
-        };
     }
 }
 

@@ -11,6 +11,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use neokv_encoding::level::FLOOR;
 use neokv_encoding::slot::SLOTS;
 use neokv_redis::command::import::{CONFLICT, MORE, SPLIT};
 use neokv_resp::client::{Value, encode_command};
@@ -131,6 +132,7 @@ impl<'a> Target<'a> {
 
     /// Reads the position keys, up to the first that is missing.
     pub(crate) fn read(&mut self) -> Result<(), MigrateError> {
+        self.check_level()?;
         // A running import may join two ranges meanwhile, so a key must be missing twice.
         let mut missing = 0;
         loop {
@@ -138,6 +140,23 @@ impl<'a> Target<'a> {
             if end == SLOTS || end == std::mem::replace(&mut missing, end) {
                 return Ok(());
             }
+        }
+    }
+
+    /// Refuses a server of an earlier release at a level that applies some writes differently.
+    fn check_level(&mut self) -> Result<(), MigrateError> {
+        let info = self.call(0, &[b"INFO", b"raft"])?;
+        let mut lines = info.as_text().unwrap_or_default().lines();
+        let level = lines.find_map(|line| line.strip_prefix("raft_format_level:")?.parse().ok());
+        match level {
+            Some(level @ ..FLOOR) => Err(MigrateError::Failed {
+                code: ErrorKind::Redis,
+                what: "the target is too old for this neoctl",
+                place: "the target".to_owned(),
+                why: format!("it is at format level {level}, and an import needs {FLOOR}"),
+                hint: "upgrade it first; see docs/upgrading.md",
+            }),
+            _ => Ok(()),
         }
     }
 
@@ -478,6 +497,6 @@ pub(super) fn unusable(why: impl ToString) -> MigrateError {
         place: "the target".to_owned(),
         // An unknown command is repeated with its arguments.
         why: why.split(", with args").next().unwrap_or_default().to_owned(),
-        hint: "it needs format level 5, and a user who may run every command on every key",
+        hint: "it needs a user who may run every command on every key",
     }
 }

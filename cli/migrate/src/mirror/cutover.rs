@@ -127,8 +127,7 @@ impl Target<'_> {
 }
 
 fn unstoppable(why: String) -> Halt {
-    let hint = "every store must run release 0.1.5 or later; if one is down or the format level is \
-                below 7, stop the clients yourself and add --keep-source-writable";
+    let hint = "if a store is down, stop the clients yourself and add --keep-source-writable";
     not_cut_over("failed to stop the source's writes", "the source", why, hint)
 }
 

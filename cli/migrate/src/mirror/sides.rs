@@ -123,7 +123,7 @@ impl Export<'_, '_, '_> {
         // The target may have more databases than the source.
         let Some((&stored, _)) = stored else { return Ok(vec![Value::Nil; requests.len()]) };
         let unread = |why: String| {
-            let hint = "check it with neoctl doctor; its stores must run release 0.1.5 or later";
+            let hint = "check it with neoctl doctor";
             Halt::from(failed("failed to read the keys", "the source", why, hint))
         };
         let args =

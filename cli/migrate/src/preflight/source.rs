@@ -148,7 +148,7 @@ impl<'a> Source<'a> {
         if let Some(unit) = unit.filter(|_| !is_cluster && !multi_key.is_empty()) {
             let what = "the source has run commands that can have several keys";
             let why = format!("the target needs them in one {unit}: {}", multi_key.join(", "));
-            let hint = "unless such keys share a hash tag, run the target at format level 7 with \
+            let hint = "unless such keys share a hash tag, run the target with \
                         --cluster-mode no, and --proxy in a cluster";
             warnings.push(self.finding(what, why, hint));
         }

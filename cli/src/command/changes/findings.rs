@@ -1,13 +1,10 @@
 //! `doctor`: the settings of the change journal, and what holds up its readers.
-//!
-//! A release without the journal fails the question, and adds no finding.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use neokv_encoding::journal::Id;
 use neokv_encoding::journal::feed::{FeedError, Report};
-use neokv_encoding::level::JOURNAL;
 use neokv_inspect::Source;
 use neokv_inspect::doctor::{Finding, Severity};
 use neokv_inspect::online::Session;
@@ -24,31 +21,24 @@ type Answer = (String, (Result<Id, FeedError>, Report));
 /// Examines one server, if it runs.
 pub(in crate::command) fn of_server(source: &Source) -> Vec<Finding> {
     let status = source.session.as_ref().and_then(|session| session.journal_status().ok());
-    let level = source.identity.map_or(0, |it| it.format_version);
-    examine(status.map(|it| ("the server".into(), it)).as_slice(), level, source.read_at_ms)
+    examine(status.map(|it| ("the server".into(), it)).as_slice(), source.read_at_ms)
 }
 
-/// Examines these stores of a cluster at this format level.
+/// Examines these stores of a cluster.
 pub(in crate::command) fn of_stores(
     target: &Target,
     stores: impl Iterator<Item = u64>,
-    level: u32,
     now_ms: u64,
 ) -> Vec<Finding> {
     let (answers, _) = target.ask_stores(stores, Session::journal_status).unwrap_or_default();
     let named = answers.into_iter().map(|(id, status)| (format!("store {id}"), status));
-    examine(&named.collect::<Vec<_>>(), level, now_ms)
+    examine(&named.collect::<Vec<_>>(), now_ms)
 }
 
-fn examine(answers: &[Answer], level: u32, now_ms: u64) -> Vec<Finding> {
+fn examine(answers: &[Answer], now_ms: u64) -> Vec<Finding> {
     let reports = || answers.iter().map(|(_, (_, report))| report);
     if reports().all(|it| it.retention_ms == 0) {
         return Vec::new();
-    } else if level < JOURNAL {
-        return vec![Severity::Warning.finding(
-            format!("journal-retention is set, but format level {level} records no changes"),
-            format!("finish the upgrade to format level {JOURNAL} (docs/upgrading.md)"),
-        )];
     }
     // A store reports the sum of its Regions, so this may be true before any of them is full.
     let may_be_full = reports().any(|it| it.bytes >= it.max_bytes / 4 * 3);
@@ -105,35 +95,28 @@ mod tests {
     use super::*;
 
     /// The findings about two stores whose journal began a minute ago, after a change to one.
-    fn found(level: u32, change: impl FnOnce(&mut Report)) -> Vec<String> {
+    fn found(change: impl FnOnce(&mut Report)) -> Vec<String> {
         let usual = Report { retention_ms: 3_600_000, max_bytes: 4096, ..Report::default() };
         let mut changed = usual.clone();
         change(&mut changed);
         let answers = [(1, usual), (2, changed)]
             .map(|(id, report)| (format!("store {id}"), (Ok(Id::before_ms(1000)), report)));
-        examine(&answers, level, 61_000).into_iter().map(|it| it.what).collect()
-    }
-
-    #[test]
-    fn a_setting_below_the_level_is_reported() {
-        let expected = "journal-retention is set, but format level 5 records no changes";
-        assert_eq!(found(5, |_| {}), [expected]);
-        assert_eq!(examine(&[], 5, 0), []);
+        examine(&answers, 61_000).into_iter().map(|it| it.what).collect()
     }
 
     #[test]
     fn a_reader_at_the_start_of_a_young_journal_is_at_risk_only_if_that_is_full() {
-        assert_eq!(found(JOURNAL, |it| it.reader_lag_ms = 50_000), [""; 0]);
+        assert_eq!(found(|it| it.reader_lag_ms = 50_000), [""; 0]);
         assert_eq!(
-            found(JOURNAL, |it| (it.reader_lag_ms, it.bytes) = (50_000, 4000)),
+            found(|it| (it.reader_lag_ms, it.bytes) = (50_000, 4000)),
             ["a reader of the change feed on store 2 is 50 s behind, and the journal keeps 60 s"]
         );
-        assert!(found(JOURNAL, |it| it.reader_lag_ms = 1_900_000)[0].ends_with("keeps 60 min"));
+        assert!(found(|it| it.reader_lag_ms = 1_900_000)[0].ends_with("keeps 60 min"));
     }
 
     #[test]
     fn a_failover_is_no_stall() {
-        let after = |ms| found(JOURNAL, |it| (it.stalled_ms, it.stall) = (ms, "Region 4".into()));
+        let after = |ms| found(|it| (it.stalled_ms, it.stall) = (ms, "Region 4".into()));
         assert_eq!(after(500), [""; 0]);
         assert_eq!(after(MIN_STALL_MS), ["the change feed is stalled: Region 4"]);
     }

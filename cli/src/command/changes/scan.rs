@@ -217,7 +217,7 @@ fn refused(target: &Target, error: FeedError) -> CliError {
         FeedError::Off => (
             &Code::JOURNAL_OFF,
             "the change journal is off",
-            "journal-retention is 0, or the format level is below 6".into(),
+            "journal-retention is 0".into(),
             "redis-cli CONFIG SET journal-retention 1d; earlier changes are not recorded",
         ),
         FeedError::Lost(oldest) => (

@@ -1,7 +1,7 @@
 //! `audit`: who changed what.
 
 use neokv_encoding::audit::Record;
-use neokv_encoding::catalog::{Catalog, LEVEL, RECORD};
+use neokv_encoding::catalog::{Catalog, RECORD};
 use serde::Serialize;
 
 use crate::args::{Audit, Globals};
@@ -116,10 +116,7 @@ fn read(
 ) -> Result<(Catalog, Header, Option<String>), CliError> {
     if args.target.asks_cluster()? {
         let (cluster, known, header) = live::describe(args, environment)?;
-        let Some(id) = known.id_from_level(LEVEL) else {
-            let remark = format!("The audit trail needs format level {LEVEL}; see meta level.");
-            return Ok((Catalog::default(), header, Some(remark)));
-        };
+        let Some(id) = known.id() else { return Ok((Catalog::default(), header, None)) };
         return Ok((cluster.catalog(id)?, header, None));
     }
     let (source, header) = args.target.open(About::Store, environment.now_ms)?;

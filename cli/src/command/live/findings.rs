@@ -4,6 +4,8 @@ use neokv_encoding::region::RegionState;
 use neokv_inspect::doctor::{Finding, Severity};
 use neokv_meta::api::DescribedStore;
 
+use neokv_encoding::level::FLOOR;
+
 use super::level::Levels;
 use crate::health::meta::grouped;
 use crate::health::{Level, Verdict};
@@ -47,6 +49,18 @@ fn of_store(store: &Store) -> Option<Finding> {
 /// An upgrade that is not finished.
 fn of_level(levels: &Levels) -> Option<Finding> {
     let Levels { level, target_level, supported_level, obstacles } = levels;
+    if *level < FLOOR {
+        let waits_for = match obstacles.is_empty() {
+            true => "a store has not confirmed it yet".to_owned(),
+            false => obstacles.join("; "),
+        };
+        let what = format!(
+            "the cluster is at format level {level}, and stores of this release serve only from \
+             level {FLOOR}: {waits_for}"
+        );
+        let next = "start, upgrade or replace these servers; the level then rises by itself";
+        return Some(Severity::Error.finding(what, next));
+    }
     let (what, next) = if target_level > level {
         let what = format!("format level {target_level} is not yet confirmed by all stores");
         (what, "start or remove the unreachable stores".to_owned())

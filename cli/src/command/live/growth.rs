@@ -40,7 +40,7 @@ pub(super) fn of_refusals(store: u64, info: &str) -> Option<Finding> {
          since its start, the last {} ago",
         Age(age * 1000)
     );
-    let next = "start the stores with --proxy at format level 7, or give keys that are used \
+    let next = "start the stores with --proxy, or give keys that are used \
                 together one {hash tag}; or run neoctl meta settings --split off -w, then neoctl \
                 region merge until one Region is left";
     Some(Severity::Warning.finding(what, next))

@@ -43,15 +43,8 @@ impl Levels {
     }
 }
 
-/// The plan for a raise. An older meta server would not understand the request.
+/// The plan for a raise.
 pub(super) fn plan(known: &ClusterModel, to: u32) -> Result<Plan, CliError> {
-    if known.reply.supported_level == 0 {
-        return Err(CliError::NotAllowed {
-            what: "the format level cannot be raised",
-            why: "the meta leader runs a release that does not support format levels".into(),
-            hint: "upgrade the meta servers, then the stores",
-        });
-    }
     let now = Levels::new(known).target_level;
     if to < now {
         return Err(CliError::NotAllowed {
@@ -85,6 +78,11 @@ impl Answer for Levels {
         if target_level > level {
             page.text(&format!(
                 "Level {target_level} becomes active once every store has confirmed it."
+            ));
+        } else if *level < level::FLOOR {
+            page.text(&format!(
+                "Stores of this release serve from level {}, to which they raise the cluster.",
+                level::FLOOR
             ));
         } else if supported_level > level {
             page.text(&format!(

@@ -43,7 +43,6 @@ mod settings;
 mod stores;
 mod tso;
 
-use neokv_encoding::level::BASE;
 use neokv_inspect::Source;
 use neokv_meta::api::change_request::Change;
 use neokv_meta::records::Records;
@@ -358,8 +357,7 @@ pub(crate) fn run_doctor(
         found.extend(catalog.and_then(|it| super::archive_lag::of(&it, environment.now_ms)));
         found.extend(growth::of_sizes(known));
         found.extend(processes::examine(&args.target, known, running()));
-        let level = known.cluster().map_or(0, |it| it.level).max(BASE);
-        found.extend(journal::of_stores(&args.target, running(), level, environment.now_ms));
+        found.extend(journal::of_stores(&args.target, running(), environment.now_ms));
     }
     let unchecked = &[
         "Keys were not checked; run neoctl verify --store ID to check them.",

@@ -6,8 +6,8 @@ use neokv_encoding::family::Family;
 use neokv_encoding::journal::Id;
 use neokv_encoding::journal::feed::FeedError;
 use neokv_encoding::key::{decode_slot_stats, slot_bounds};
+use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
-use neokv_encoding::{catalog, level};
 use neokv_engine::KeyRange;
 use neokv_inspect::key_list::Part;
 use neokv_redis::access::databases::Databases;
@@ -24,8 +24,8 @@ pub(super) fn was_used(meta: &Cluster, known: &ClusterModel, id: u32) -> Result<
     if id == 0 || known.namespaces.contains_key(&id) || known.regions.is_empty() {
         return Ok(false);
     }
-    // Without a catalog, a removal leaves no trace.
-    let Some(cluster) = known.id_from_level(catalog::LEVEL) else { return Ok(true) };
+    // At a lower level, a removal may have left no trace.
+    let Some(cluster) = known.id_from_level(level::FLOOR) else { return Ok(true) };
     let catalog = meta.catalog(cluster)?;
     // A removal by release 0.1.4, or before a restore, has left only an audit record.
     let is_in_trail = catalog.trail.as_ref().is_some_and(|trail| trail.may_have_removal(id));
@@ -86,7 +86,7 @@ pub(super) fn restart_feed(
     id: u32,
     environment: &mut Environment<'_>,
 ) -> Result<(), CliError> {
-    let Some(cluster) = known.id_from_level(level::JOURNAL) else { return Ok(()) };
+    let Some(cluster) = known.id() else { return Ok(()) };
     let start = match Feed::open(target).and_then(|mut feed| feed.now(false)) {
         Ok(Ok(now)) => now,
         Ok(Err(FeedError::Off)) => Id::OLDEST,

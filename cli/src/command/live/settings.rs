@@ -1,6 +1,5 @@
 //! `meta settings`: how replicas are placed, and when Regions split and merge.
 
-use neokv_encoding::level;
 use neokv_meta::api::{ChangeSettings, LabelNames};
 use neokv_meta::rules::sizing::{MIN_SIZE, max_size};
 use serde::Serialize;
@@ -19,7 +18,7 @@ pub(super) struct Settings {
     replicas: u32,
     /// The strongest first.
     labels: Vec<String>,
-    /// Whether Regions split by themselves; never below the format level for that.
+    /// Whether Regions split by themselves.
     split: bool,
     /// The upper bound, if it is automatic.
     split_size: Number,
@@ -27,8 +26,6 @@ pub(super) struct Settings {
     merge: bool,
     min_regions: usize,
     store_limit: usize,
-    #[serde(skip)]
-    is_supported: bool,
 }
 
 /// What the options ask of the meta servers.
@@ -53,13 +50,12 @@ impl Settings {
         Ok(Settings {
             replicas: cluster.replicas,
             labels: cluster.labels,
-            split: wanted.splits && wanted.is_supported,
+            split: wanted.splits,
             split_size: Number(max_size(wanted)),
             automatic_split_size: wanted.split_size == 0,
-            merge: wanted.merges && wanted.is_supported,
+            merge: wanted.merges,
             min_regions: wanted.min_regions,
             store_limit: all.limits.per_store,
-            is_supported: wanted.is_supported,
         })
     }
 }
@@ -75,10 +71,6 @@ impl Answer for Settings {
             false => format!("Replicas are spread by {}.", self.labels.join(", then by ")),
         });
         page.text(&format!("Maximum concurrent operators per store: {}.", self.store_limit));
-        if !self.is_supported {
-            let level = level::SPLIT_AND_MERGE;
-            return page.text(&format!("Splits and merges require format level {level}."));
-        }
         let (size, least) = (self.split_size.0, self.min_regions);
         page.text(&match self.split {
             true if self.automatic_split_size => format!(

@@ -21,4 +21,5 @@ mod promised;
 #[cfg(test)]
 mod services;
 #[cfg(test)]
+mod stored_clusters;
 mod stored_data;

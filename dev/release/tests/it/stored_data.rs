@@ -4,9 +4,8 @@
 //! expiry. Its servers were killed right after the last write, so some keys are only in the Raft
 //! log.
 
-use std::collections::VecDeque;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::Command;
 use std::sync::LazyLock;
 use std::time::UNIX_EPOCH;
@@ -16,7 +15,6 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::KeyRecord;
 use neokv_engine::{Engine, Options};
 use neokv_resp::client::Value as Reply;
-use neokv_tests::cluster::client::{Client, Outcome};
 use neokv_tests::cluster::machine::Machine;
 use neokv_tests::cluster::sandbox;
 use neokv_tests::process::{Server, built_binary};
@@ -196,7 +194,7 @@ fn an_archive_of_format_8_restores_whole() {
 }
 
 #[test]
-fn collections_of_format_7_stay_in_rows_and_only_level_8_packs_new_ones() {
+fn collections_of_format_7_stay_in_rows_and_new_ones_are_packed() {
     let (dir, expected) = unpack("format-7-1deadd4-standalone");
     let (data, keys) = (dir.path().join("data"), expected["keys"].as_object().unwrap());
     // For each type: a small collection of the sample, and how to add and count elements.
@@ -210,7 +208,7 @@ fn collections_of_format_7_stay_in_rows_and_only_level_8_packs_new_ones() {
         let is_small = |key: &Value| key["type"] == kind && key["value"].to_string().len() < 100;
         (keys.iter().find(|(_, key)| is_small(key)).unwrap().0, add, element, count)
     });
-    for level in [7, 8] {
+    for level in [8, 9] {
         let mut server = Server::neokv_in(&data, &[&format!("--format-level={level}")]).unwrap();
         let mut connection = server.connect().unwrap();
         let mut number = |line: String| match connection.words(&line).unwrap() {
@@ -233,19 +231,38 @@ fn collections_of_format_7_stay_in_rows_and_only_level_8_packs_new_ones() {
         };
         for (old, ..) in types {
             assert!(!is_packed(old.clone()), "{old} at level {level}");
-            assert_eq!(is_packed(format!("{old}:{level}")), level == 8, "{old}:{level}");
+            assert!(is_packed(format!("{old}:{level}")), "{old}:{level}");
         }
     }
 }
 
 fn check_with_journal(sample: &str) {
     let (dir, expected) = unpack(sample);
-    let (data, program) = (dir.path().join("data"), built_binary("neokv").unwrap());
-    check_server(&data, &expected, || start_within_retention(program, &["--port=0"], &data));
+    let data = dir.path().join("data");
+    check_server(&data, &expected, || {
+        let mut server = spawn_within_retention("neokv", &["--port=0"], &data);
+        server.wait_until_ready().unwrap();
+        server
+    });
+}
+
+#[test]
+fn a_level_below_the_floor_is_refused_before_anything_is_written() {
+    let (dir, _) = unpack("format-7-1deadd4-standalone");
+    let data = dir.path().join("data");
+    let files = || {
+        let entries = std::fs::read_dir(&data).unwrap().map(Result::unwrap);
+        let stamped = entries.map(|it| (it.path(), it.metadata().unwrap().modified().unwrap()));
+        stamped.collect::<BTreeSet<_>>()
+    };
+    let before = files();
+    let refusal = Server::neokv_in(&data, &["--format-level=7"]).err().unwrap().to_string();
+    assert!(refusal.contains("cannot serve at format level 7"), "{refusal}");
+    assert_eq!(files(), before);
 }
 
 /// Starts a server at a date when the journals of the samples are not yet trimmed.
-fn start_within_retention(program: PathBuf, words: &[&str], data: &Path) -> Server {
+pub(crate) fn spawn_within_retention(program: &str, words: &[&str], data: &Path) -> Server {
     /// 2027-01-06, in milliseconds since 1970: after the newest sample was written.
     const DATE_MS: i64 = 1_799_193_600_000;
     static MACHINE: LazyLock<Machine> = LazyLock::new(|| {
@@ -254,7 +271,8 @@ fn start_within_retention(program: PathBuf, words: &[&str], data: &Path) -> Serv
     });
     let variables = MACHINE.environment();
     let variables = variables.each_ref().map(|(name, value)| (*name, value.as_os_str()));
-    Server::member(vec![program.into()], &variables, words, Some(data)).unwrap()
+    let command = vec![built_binary(program).unwrap().into()];
+    Server::spawn_member_under(command, &variables, words, data).unwrap()
 }
 
 fn check_backup(sample: &str) {
@@ -285,104 +303,4 @@ fn check_server(data: &Path, expected: &Value, start: impl FnOnce() -> Server) {
     }
     assert!(server.terminate().unwrap().success());
     check_files(data, expected);
-}
-
-#[test]
-fn a_cluster_of_format_2_opens_whole() {
-    if sandbox::test("stored_data::a_cluster_of_format_2_opens_whole") {
-        check_cluster("format-2-bd4e984-cluster");
-    }
-}
-
-#[test]
-fn a_cluster_of_format_4_opens_whole() {
-    if sandbox::test("stored_data::a_cluster_of_format_4_opens_whole") {
-        check_cluster("format-4-668cd97-cluster");
-    }
-}
-
-#[test]
-fn a_cluster_of_format_5_opens_whole() {
-    if sandbox::test("stored_data::a_cluster_of_format_5_opens_whole") {
-        check_cluster("format-5-0903af1-cluster");
-    }
-}
-
-#[test]
-fn a_cluster_of_format_6_opens_whole() {
-    if sandbox::test("stored_data::a_cluster_of_format_6_opens_whole") {
-        check_cluster("format-6-d9b886b-cluster");
-    }
-}
-
-#[test]
-fn a_cluster_of_format_7_opens_whole() {
-    if sandbox::test("stored_data::a_cluster_of_format_7_opens_whole") {
-        check_cluster("format-7-1deadd4-cluster");
-    }
-}
-
-#[test]
-fn a_cluster_of_format_8_opens_whole() {
-    if sandbox::test("stored_data::a_cluster_of_format_8_opens_whole") {
-        check_cluster("format-8-8b3cbfa-cluster");
-    }
-}
-
-/// The directories name the ports that the cluster had, so it needs a network of its own.
-fn check_cluster(sample: &str) {
-    let (dir, expected) = unpack(sample);
-    let mut servers = Vec::new();
-    for (name, line) in expected["commands"].as_object().unwrap() {
-        let words = line.as_array().unwrap().iter().map(|word| word.as_str().unwrap());
-        let mut words: Vec<&str> = words.filter(|word| *word != "--dir" && word != name).collect();
-        // The samples have had users since format 5, and those need protected internal ports.
-        words.extend(expected.get("replies").map(|_| "--cluster-secret=sample"));
-        let program = built_binary(words[0]).unwrap();
-        let data = dir.path().join(name);
-        servers.push(start_within_retention(program, &words[1..], &data));
-    }
-    let stores = &mut servers[1..];
-    let addresses = stores.iter().map(|it| SocketAddr::from((Ipv4Addr::LOCALHOST, it.port())));
-    let mut client = Client::new(addresses.collect::<VecDeque<_>>());
-    let call =
-        |words: &[&str]| match client.call(words[if words[0] == "FCALL" { 3 } else { 1 }], words) {
-            Outcome::Answered(reply) => reply,
-            failed => panic!("{words:?}: {failed:?}"),
-        };
-    check_keys(call, &expected);
-    // A deleted key that came back would be one too many.
-    let count = i64::try_from(expected["keys"].as_object().unwrap().len()).unwrap();
-    // Each store counts the slots that it leads, and a leader may move between two of the calls.
-    let sum = || {
-        let sizes = stores.iter().map(|store| store.connect().unwrap().keys_as_master().ok());
-        sizes.sum::<Option<i64>>()
-    };
-    let is_right = (0..600).any(|_| {
-        std::thread::sleep(std::time::Duration::from_millis(100));
-        sum() == Some(count)
-    });
-    assert!(is_right, "the stores have {:?} keys, not {count}", sum());
-    for store in stores {
-        assert!(store.terminate().unwrap().success(), "{}", store.log());
-        inspect(store.data(), &["verify"]);
-    }
-}
-
-/// Unlike the tests above, this one needs no namespaces.
-#[test]
-fn every_directory_of_a_released_cluster_is_consistent() {
-    for sample in [
-        "format-2-bd4e984-cluster",
-        "format-4-668cd97-cluster",
-        "format-5-0903af1-cluster",
-        "format-6-d9b886b-cluster",
-        "format-7-1deadd4-cluster",
-        "format-8-8b3cbfa-cluster",
-    ] {
-        let (dir, _) = unpack(sample);
-        for server in ["meta-1", "store-1", "store-2", "store-3"] {
-            inspect(&dir.path().join(server), &["verify"]);
-        }
-    }
 }

@@ -30,9 +30,8 @@ fn settings_are_checked_and_need_their_format_level() {
     let asked =
         ChangeSettings { split_size: Some(2 << 20), merge: Some(false), ..Default::default() };
     let mut known = wished(3, 1);
-    assert!(cluster::tune(&mut known.clone(), &asked).unwrap_err().contains("format level 4"));
-    cluster::tune(&mut known, &ChangeSettings::default()).unwrap();
-    known.target_level = 4;
+    let refusal = decide(&mut furnished(3), |draft| cluster::configure(draft, &asked));
+    assert!(refusal.unwrap_err().contains("must reach level 8"));
     cluster::tune(&mut known, &asked).unwrap();
     assert_eq!((known.split_size, known.no_split, known.no_merge), (2 << 20, false, true));
     let automatic = ChangeSettings { split_size: Some(0), ..Default::default() };

@@ -11,6 +11,22 @@ fn with_region(stores: u8) -> Records {
 }
 
 #[test]
+fn the_raise_to_the_floor_waits_for_every_server_and_keeps_the_split_size() {
+    let mut records = furnished(3);
+    let mut raise = |obstacles: &[String], size| {
+        decide(&mut records, |draft| levels::raise_to_floor(draft, obstacles, size))
+    };
+    assert!(raise(&["store 2 is down".into()], 1 << 20).is_err());
+    raise(&[], 1 << 30).unwrap();
+    raise(&[], 1 << 20).unwrap();
+    assert_eq!(levels::target(&records), 8);
+    assert_eq!(records.cluster().unwrap().split_size, 1 << 30);
+    assert!(levels::check_floor(&records).is_err(), "no store has confirmed it");
+    decide(&mut records, |draft| Ok(levels::activate(draft, |_| 8))).unwrap();
+    levels::check_floor(&records).unwrap();
+}
+
+#[test]
 fn a_level_is_active_only_when_every_directory_has_it() {
     let mut records = furnished(3);
     let mut raise = |to, obstacles: &[String]| {

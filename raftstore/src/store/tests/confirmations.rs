@@ -14,7 +14,7 @@ async fn fenced(
     engine: &neokv_engine::Engine,
 ) -> (Store<Nothing>, Arc<Fence>) {
     let mut config = Config::new(1, dir.join("snapshots"));
-    let fence = Fence::open(engine, config.level.clone(), false).unwrap();
+    let fence = Fence::open(engine, false).unwrap();
     config.fence = Some(Arc::clone(&fence));
     let store = Store::open(engine.clone(), Arc::new(Nothing), config, Arc::new(NoPeers));
     (store.await.unwrap(), fence)

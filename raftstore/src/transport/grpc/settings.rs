@@ -122,7 +122,7 @@ impl GrpcSettings {
         store: u64,
         lineage: &[u8],
     ) -> Result<Option<Arc<Witnessed>>, Rejection> {
-        self.fence.as_ref().map_or(Ok(None), |fence| fence.admit(store, lineage))
+        self.fence.as_ref().map(|fence| fence.admit(store, lineage)).transpose()
     }
 
     /// The sequence number for a frame that leaves now.

@@ -38,8 +38,6 @@ const KEYS: u8 = 6;
 const WRITES: u32 = 60;
 /// Steps of a history.
 const STEPS: usize = 600;
-/// The format level at which the named seeds were found. Other messages give another history.
-const FOUND_AT: Option<u32> = Some(4);
 
 /// What is known of one key.
 #[derive(Debug, Default)]
@@ -87,60 +85,24 @@ struct History {
 fn whatever_happens_no_write_is_lost_or_doubled() {
     let seeds = std::env::var("NEOKV_HISTORIES").ok();
     let seeds = seeds.as_deref().and_then(|text| text.split_once(".."));
-    let (first, last) = seeds.map_or((0, short_or_long(4, 12)), |(from, to)| {
+    let (first, last) = seeds.map_or((0, short_or_long(11, 40)), |(from, to)| {
         (from.parse().expect("a number"), to.parse().expect("a number"))
     });
-    let failed: Vec<u64> = (first..last).filter(|seed| !passes(*seed, None)).collect();
+    let failed: Vec<u64> = (first..last).filter(|seed| !passes(*seed)).collect();
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
 }
 
-/// A leader applies a split after its own removal, clears the child's range, and answers a read.
-#[test]
-fn a_split_behind_the_removal_of_its_leader_loses_no_row() {
-    assert!(passes(382, FOUND_AT));
-}
-
-/// A replica misses its removal and a later split. Its store then gets a learner of the child.
-#[test]
-fn a_learner_gets_its_snapshot_once_a_stale_replica_is_removed() {
-    assert!(passes(790, FOUND_AT));
-}
-
-/// The same in another history.
-#[test]
-fn a_stale_replica_does_not_block_a_learner_for_good() {
-    assert!(passes(834, FOUND_AT));
-}
-
-/// A source freezes after its target has changed again, so the rollback needs every store's answer.
-#[test]
-fn a_source_that_freezes_late_serves_again() {
-    assert!(passes(2266, FOUND_AT));
-}
-
-/// Two of four voters lack the last entry. They cannot win, but their campaigns raise the term.
-#[test]
-fn voters_with_short_logs_do_not_prevent_an_election() {
-    assert!(passes(2, FOUND_AT) && passes(2436, FOUND_AT));
-}
-
-/// With lease reads, a transfer fails. The leader must step down although it still answers reads.
-#[test]
-fn a_failed_transfer_does_not_block_writes_for_good() {
-    assert!(passes(1151, FOUND_AT));
-}
-
 /// Runs one history. The panic hook prints why it failed.
-fn passes(seed: u64, level: Option<u32>) -> bool {
+fn passes(seed: u64) -> bool {
     println!("seed {seed}");
-    std::panic::catch_unwind(|| runtime().block_on(History::run(seed, level))).is_ok()
+    std::panic::catch_unwind(|| runtime().block_on(History::run(seed))).is_ok()
 }
 
 impl History {
-    async fn run(seed: u64, level: Option<u32>) {
+    async fn run(seed: u64) {
         let mut history = History {
             random: fastrand::Rng::with_seed(seed),
-            cluster: Cluster { lease_reads: seed % 3 == 2, level, ..Cluster::default() }
+            cluster: Cluster { lease_reads: seed % 3 == 2, ..Cluster::default() }
                 .with_stores(3)
                 .await,
             keys: Default::default(),

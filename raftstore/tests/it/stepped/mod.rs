@@ -24,7 +24,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use neokv_encoding::level;
 use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_engine::Options;
 use neokv_raftstore::clock::TimeSource;
@@ -81,8 +80,6 @@ pub struct Cluster {
     pub down: BTreeMap<u64, tempfile::TempDir>,
     /// Whether leaders trust in the promise of their followers.
     pub lease_reads: bool,
-    /// The format level, unless it is the highest.
-    pub level: Option<u32>,
 }
 
 impl Cluster {
@@ -106,11 +103,10 @@ impl Cluster {
     /// Opens a store that gives no vote for so long.
     pub async fn open_quiet(&mut self, id: u64, quiet: Duration) {
         let dir = self.down.remove(&id).unwrap_or_else(|| tempfile::tempdir().unwrap());
-        let (lease_reads, level) = (self.lease_reads, self.level.unwrap_or(level::MAX));
+        let lease_reads = self.lease_reads;
         let tune = |config: &mut Config| {
             tune(config, quiet);
             config.lease_reads = lease_reads;
-            config.level.activate(level);
         };
         let options = Options { max_wal_bytes: WAL_BYTES, ..engine_options() };
         let node = Node::open_with(dir, id, self.network.for_store(id), &options, tune).await;

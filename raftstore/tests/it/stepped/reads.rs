@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use neokv_encoding::level;
 use neokv_raftstore::transport::MessageKind::{Append, Confirm, Heartbeat, ReadIndex, Vote};
 use neokv_raftstore::transport::stepped::WaitingMessage;
 use neokv_raftstore::transport::{Endpoint, Message, TransportError};
@@ -341,26 +340,6 @@ fn a_leader_that_leaves_the_voters_does_not_count_itself() {
         cluster.confirm(3).await;
         assert_eq!(done(read).await, Ok(7));
         changed.abort();
-        cluster.end().await;
-    });
-}
-
-#[test]
-fn level_4_sends_no_confirmation_and_has_one_round_in_flight() {
-    run(async {
-        let level = Some(level::READ_CONFIRMATION - 1);
-        let cluster = Cluster { level, ..Cluster::default() }.with_stores(3).await;
-        cluster.elect_any(1).await;
-        let mut reads = Vec::new();
-        for store in [1, 1, 2, 2] {
-            reads.push(cluster.read(store, 1).await);
-        }
-        let kinds: Vec<_> = cluster.network.waiting().iter().map(|it| it.message.kind).collect();
-        assert_eq!(kinds, [Heartbeat, Heartbeat, ReadIndex]);
-        assert!(cluster.stabilize().await.iter().all(|one| one.message.message.kind != Confirm));
-        for read in reads {
-            assert_eq!(done(read).await, Ok(0));
-        }
         cluster.end().await;
     });
 }

@@ -27,7 +27,7 @@ const UNIT: Argument =
         .since("7.0.0");
 
 /// The commands of this file.
-pub(crate) const COMMANDS: &[Command] = commands! { Bitmap, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Bitmap;
     "setbit", 4, Write(setbit), [Write DenyOom], "2.2.0", "O(1)",
         "Write one bit of a string, growing it if necessary; returns the previous bit.",
         keys: &[one(&[Rw, Access, Update])],

@@ -30,7 +30,7 @@ const FRACTIONS: &[Change] = &[("6.0.0", "The timeout may have a fraction.")];
 const SORTED_POP_COST: &str = "O(log(N)) for a sorted set of N members";
 
 /// The blocking pops.
-pub(crate) const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { List;
     "blpop", -3, Write(blpop), [Write Blocking], "2.0.0", "O(N) for N keys given",
         "Pop the head of the first non-empty list, waiting up to the timeout for one.",
         keys: &[but_last(&[Rw, Access, Delete])],

@@ -25,7 +25,7 @@ const BUSY_KEY: &str = "BUSYKEY Target key name already exists.";
 const MISSING_PIECE: &str = "ERR the key is missing or shorter than the offset of APPEND";
 
 /// The commands of this file.
-pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic;
     "dump", 2, Read(dump, Budgeted), [ReadOnly], "2.6.0",
         "O(N) for a value of N elements or chunks",
         "Serialise a value in the RDB format, for RESTORE here or in Redis.",

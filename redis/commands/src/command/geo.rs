@@ -78,7 +78,7 @@ const SEARCH_COST: &str =
     "O(N+log(M)) for N members in the grid cells that cover the area, in a sorted set of M";
 
 /// The commands about places.
-pub(crate) const COMMANDS: &[Command] = commands! { Geo, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Geo;
     "geoadd", -5, Write(members::geoadd), [Write DenyOom], "3.2.0",
         "O(log(N)) per member written to a sorted set of N members",
         "Write members to a sorted set, with scores that encode their coordinates.",

@@ -6,7 +6,6 @@
 mod options;
 
 use bytes::Bytes;
-use neokv_encoding::level::FIELD_EXPIRY;
 use neokv_encoding::metadata::KeyType;
 use neokv_resp::Reply;
 
@@ -34,7 +33,7 @@ const PXAT: Argument = unix_time("unix-time-milliseconds").after("PXAT");
 const COST: &str = "O(N) for N fields given";
 
 /// The commands of this file.
-pub(super) const COMMANDS: &[Command] = commands! { Hash, level: FIELD_EXPIRY;
+pub(super) const COMMANDS: &[Command] = commands! { Hash;
     "hexpire", -6, Write(|tx, args| expire(tx, args, Seconds, "hexpire")), [Write Fast], "7.4.0",
         COST, "Make hash fields expire after a number of seconds.",
         keys: &[one(&[Rw, Update])],

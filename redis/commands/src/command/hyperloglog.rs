@@ -30,7 +30,7 @@ const REGISTERS: usize = 1 << 14;
 type Registers = [u8; REGISTERS];
 
 /// The commands of this file.
-pub(crate) const COMMANDS: &[Command] = commands! { HyperLogLog, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { HyperLogLog;
     "pfadd", -2, Write(pfadd), [Write DenyOom Fast], "2.8.9", "O(1) per element",
         "Record elements in a HyperLogLog; returns 1 if that created or changed it.",
         keys: &[one(&[Rw, Insert])],

@@ -26,7 +26,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use neokv_encoding::key::{UserKey, slot_bounds};
-use neokv_encoding::level::{self, CORRECTIONS};
+use neokv_encoding::level;
 use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
 use neokv_engine::KeyRange;
 use neokv_resp::Reply;
@@ -83,7 +83,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
             integer("end-slot"),
             string("word").optional().multiple(),
         ],
-        level: CORRECTIONS,
         // It names many, which the server finds by its role.
         database: Some(|_| None),
         roles: &[Imports, NotQueued],

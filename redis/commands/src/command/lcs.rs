@@ -19,7 +19,7 @@ use crate::number;
 const MAX_CELLS: u64 = MAX_STRING / 4;
 
 /// The commands of this file.
-pub(crate) const COMMANDS: &[Command] = commands! { String, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { String;
     "lcs", -3, Read(lcs, Blocking), [ReadOnly], "7.0.0", "O(N*M) for strings of N and M bytes",
         "Return the longest common subsequence of two strings, its length or its positions.",
         keys: &[two(&[Ro, Access])],

@@ -30,7 +30,7 @@ const NO_IDLE_TIME: &str = "ERR idle time is not tracked";
 
 const NO_SERVER: &str = "ERR MEMORY DOCTOR needs a server";
 
-const OBJECT: &[Command] = commands! { Generic, level: APPLICATIONS;
+const OBJECT: &[Command] = commands! { Generic;
     "object|encoding", 3, Read(encoding, Budgeted), [ReadOnly], "2.2.3", "O(1)",
         "Name the encoding that Redis would choose for a value like this one.",
         keys: &[at(2, &[Ro])],
@@ -61,7 +61,7 @@ const OBJECT: &[Command] = commands! { Generic, level: APPLICATIONS;
         scope: Some(Slot(|_| None));
 };
 
-const MEMORY: &[Command] = commands! { Server, level: APPLICATIONS;
+const MEMORY: &[Command] = commands! { Server;
     "memory|usage", -3, Read(usage, Budgeted), [ReadOnly], "4.0.0", "O(N) for N sampled rows",
         "Estimate the bytes of a key's rows, before compression.",
         keys: &[at(2, &[Ro])],
@@ -83,7 +83,7 @@ const MEMORY: &[Command] = commands! { Server, level: APPLICATIONS;
 };
 
 /// The commands of this file.
-pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic;
     "object", -2, Container, [], "2.2.3", "Depends on which subcommand is run",
         "Describe a value in the terms of Redis's objects.",
         subcommands: OBJECT;

@@ -18,7 +18,7 @@ const COST: &str = "O(N) for a value of N elements or chunks";
 const SAME_KEY: &str = "ERR source and destination objects are the same";
 
 /// The commands of this file.
-pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic;
     "rename", 3, Write(rename), [Write], "1.0.0", COST,
         "Give a key another name, replacing whatever has that name.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Ow, Update])],

@@ -9,18 +9,19 @@
 pub mod page;
 
 use neokv_encoding::key::{UserKey, slot_bounds};
-use neokv_encoding::level;
 use neokv_encoding::metadata::{KeyType, decode_deadlines};
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::KeyRange;
 use neokv_resp::Reply;
 
 use self::page::{ScanOptions, page_reply, parse_cursor};
-use super::declare::{Role, Scope, commands};
+use super::declare::commands;
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::View;
-use crate::keyspace::cursor_table::{CursorForm, CursorMeaning, Order, Owner};
+use crate::keyspace::cursor_table::{
+    CursorMeaning, Layout, Order, Owner, slot_cursor, slot_of_cursor,
+};
 use crate::keyspace::glob::Pattern;
 
 /// The commands of this file.
@@ -28,7 +29,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
     "scan", -2, Read(scan, Blocking), [ReadOnly], "2.8.0",
         "O(1) per page for a fixed COUNT, as long as the cursor is cached",
         "Return the next page of key names, in slot order, starting at a cursor.",
-        scope: Some(Slot(|args| cursor_slot(args, level::MAX))),
+        scope: Some(Slot(cursor_slot)),
         arguments: &[
             integer("cursor"), pattern("pattern").after("MATCH").optional(),
             integer("count").after("COUNT").optional(),
@@ -48,49 +49,29 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
 };
 
 /// The slot that SCAN goes on with.
-fn cursor_slot(args: &Args, level: u32) -> Option<u16> {
-    let cursor = parse_cursor(args.get(1)?).ok()?;
-    Some(CursorForm::of(cursor, level).slot(cursor))
-}
-
-/// The slot of a command with [`Scope::Slot`]. That of SCAN depends on the format level.
-pub fn routed_slot(command: &Command, args: &Args, level: u32) -> Option<u16> {
-    match command.scope() {
-        Scope::Slot(_) if command.is(Role::ScansSlots) => cursor_slot(args, level),
-        Scope::Slot(slot) => slot(args),
-        _ => None,
-    }
+fn cursor_slot(args: &Args) -> Option<u16> {
+    parse_cursor(args.get(1)?).ok().map(slot_of_cursor)
 }
 
 fn scan(view: &View<'_>, args: &Args) -> CommandResult {
     let cursor = parse_cursor(args::get(args, 1)?)?;
     let scan = KeyScan::new(*view, ScanOptions::parse(args, 2, true)?);
-    let form = CursorForm::of(cursor, view.level());
-    let (slots, slot) = (view.slots(), form.slot(cursor));
+    let slots = view.slots();
+    let slot = slot_of_cursor(cursor);
     // The slot of the cursor may have left the Region since the cursor was made: then the scan goes
     // on at the Region's first slot, or has come to its end.
     if !slots.contains(slot) {
         return scan.by_name(scan.slot_start(slots.start.max(slot)));
     }
-    let meaning = view.cursors().map(|table| table.meaning_in(form, scan.owner, cursor));
+    let meaning = view.cursors().map(|table| table.meaning(scan.owner, cursor));
     match meaning.unwrap_or(CursorMeaning::Beginning) {
         CursorMeaning::Beginning => scan.by_name(scan.slot_start(slot)),
         CursorMeaning::At(row) => scan.by_name(row.into()),
-        CursorMeaning::Forgotten(hash) => {
-            if let Some(row) = scan.find_hash(form, slot, hash)? {
-                return scan.by_name(row);
-            }
-            // A long cursor of slot 0, from an earlier release, may look like a short one. This
-            // store's rows are only a hint: the Region of slot 0 serves the page.
-            if form == CursorForm::Short
-                && let Some(row) = scan.find_hash(CursorForm::Long, 0, cursor)?
-            {
-                let layout = form.layout(scan.owner, Order::Bytes);
-                return Ok(page_reply(layout.cursor(0, layout.hash(&row)), Vec::new()));
-            }
-            scan.by_hash(scan.form, slot, 0)
-        }
-        CursorMeaning::HashOrder(hash) => scan.by_hash(form, slot, hash),
+        CursorMeaning::Forgotten(hash) => match scan.find_hash(slot, hash)? {
+            Some(row) => scan.by_name(row),
+            None => scan.by_hash(slot, 0),
+        },
+        CursorMeaning::HashOrder(hash) => scan.by_hash(slot, hash),
     }
 }
 
@@ -98,8 +79,6 @@ fn scan(view: &View<'_>, args: &Args) -> CommandResult {
 struct KeyScan<'a> {
     view: View<'a>,
     owner: Owner<'static>,
-    /// The form of the cursors that it issues.
-    form: CursorForm,
     options: ScanOptions,
     /// TYPE: `Some(None)` is a type that no key has.
     wanted: Option<Option<KeyType>>,
@@ -109,7 +88,7 @@ impl<'a> KeyScan<'a> {
     fn new(view: View<'a>, options: ScanOptions) -> KeyScan<'a> {
         let wanted = options.kind.as_ref().map(|name| KeyType::from_name(name));
         let owner = Owner::Keys { namespace: view.namespace() };
-        KeyScan { view, owner, form: CursorForm::issued_at(view.level()), options, wanted }
+        KeyScan { view, owner, options, wanted }
     }
 
     /// The first row that a slot may have.
@@ -145,7 +124,7 @@ impl<'a> KeyScan<'a> {
     /// The cursor behind the last key of a slot; of the Region, if no slot is given.
     fn after(&self, slot: Option<u16>) -> u64 {
         let following = slot.map(|slot| slot + 1).filter(|next| *next < self.view.slots().end);
-        following.or(self.view.next_slot()).map_or(0, |slot| self.form.slot_cursor(slot))
+        following.or(self.view.next_slot()).map_or(0, slot_cursor)
     }
 
     /// Whether a key belongs to the reply.
@@ -168,13 +147,9 @@ impl<'a> KeyScan<'a> {
 
     /// The only row of a slot with this hash. Going on from the first of several could repeat the
     /// same pages forever.
-    fn find_hash(
-        &self,
-        form: CursorForm,
-        slot: u16,
-        hash: u64,
-    ) -> Result<Option<Vec<u8>>, CommandError> {
-        let (layout, mut found) = (form.layout(self.owner, Order::Bytes), Vec::new());
+    fn find_hash(&self, slot: u16, hash: u64) -> Result<Option<Vec<u8>>, CommandError> {
+        let layout = Layout::new(self.owner, Order::Bytes);
+        let mut found = Vec::new();
         self.each_row(slot, |row, _| {
             if layout.hash(row) == hash {
                 found.push(row.to_vec());
@@ -185,8 +160,8 @@ impl<'a> KeyScan<'a> {
     }
 
     /// The keys of a slot with the smallest hashes from `from` on.
-    fn by_hash(&self, form: CursorForm, slot: u16, from: u64) -> CommandResult {
-        let layout = form.layout(self.owner, Order::Hashes);
+    fn by_hash(&self, slot: u16, from: u64) -> CommandResult {
+        let layout = Layout::new(self.owner, Order::Hashes);
         let mut page = self.options.hash_page(&self.view, from);
         self.each_row(slot, |row, record| {
             let hash = layout.hash(row);

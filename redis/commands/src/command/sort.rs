@@ -45,7 +45,7 @@ const ORDER: Argument =
 const ALPHA: Argument = grammar::named_token("sorting", "ALPHA").optional();
 
 /// The commands of this file.
-pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Generic;
     "sort", -2, Write(sort), [Write DenyOom], "1.0.0", COST,
         "Order a collection by its elements or by other keys, and return or store the result.",
         answers: Stored,

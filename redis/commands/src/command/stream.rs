@@ -64,7 +64,7 @@ const STREAMS: Argument =
     block("streams", &[words::KEYS, string("id").multiple()]).after("STREAMS");
 
 /// The stream commands.
-pub(crate) const COMMANDS: &[Command] = commands! { Stream, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { Stream;
     "xadd", -5, Write(write::xadd), [Write DenyOom Fast], "5.0.0",
         "O(1) to append, plus O(N) for N entries trimmed",
         "Append an entry to a stream, optionally trimming it; returns the entry's id.",

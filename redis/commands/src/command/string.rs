@@ -84,7 +84,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { String;
         reads: Some(|it| it.all());
     "delifeq", 3, Write(delifeq), [Write Fast], "9.0.0", "O(N) for N bytes compared",
         "Delete a key only if it holds the given string.",
-        level: APPLICATIONS,
         keys: &[one(&[Rm, Delete])],
         arguments: &[KEY, string("value")],
         events: Some(|it| it.each_stored('g', "del")),

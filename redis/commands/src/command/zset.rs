@@ -120,7 +120,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
         "Pop from the low or high end of the first non-empty sorted set among the given keys.",
         keys: &[counted(&[Rw, Access, Delete])],
         answers: Stored,
-        level: APPLICATIONS,
         arguments: &[
             integer("numkeys"), KEYS, one_of("where", ENDS),
             integer("count").after("COUNT").optional()
@@ -188,7 +187,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
         "O(M*log(N)) for M members drawn from a sorted set of N",
         "Draw random members from a sorted set; a negative count allows repeats.",
         keys: &[one(&[Ro, Access])],
-        level: APPLICATIONS,
         arguments: &[
             KEY, block("options", &[integer("count"), token("WITHSCORES").optional()]).optional()
         ],
@@ -218,7 +216,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
         "O(log(N)+M) for M members copied from a sorted set of N",
         "Replace the destination key with the members that ZRANGE selects; returns their number.",
         keys: &[one(&[Ow, Update]), at(2, &[Ro, Access])],
-        level: APPLICATIONS,
         arguments: &[
             key("dst", 0), key("src", 1), string("min"), string("max"),
             one_of("sortby", &[token("BYSCORE"), token("BYLEX")]).optional(),

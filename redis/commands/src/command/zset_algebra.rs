@@ -37,7 +37,7 @@ const DIFF_COST: &str =
     "O(N*K)+O(M*log(M)) for K inputs, the first with N members, and a result of M";
 
 /// The commands that combine sorted sets.
-pub(crate) const COMMANDS: &[Command] = commands! { SortedSet, level: APPLICATIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
     "zunion", -3, Read(zunion, Budgeted), [ReadOnly], "6.2.0",
         "O(N)+O(M*log(M)) for N members across all inputs and a result of M",
         "List the members found in any of the inputs, ordered by their combined scores.",

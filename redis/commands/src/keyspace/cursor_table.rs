@@ -6,16 +6,12 @@
 //! position does not fit in a number. So the number is a hash of the position, and this table
 //! remembers which position it was.
 //!
-//! A cursor has one of two forms ([`CursorForm`]). The short one stays below 10^14, so it survives
-//! a double and the 14 digits of Lua's `tostring`. Stores below format level 5 know only the long
-//! one.
+//! A cursor stays below 10^14, so it survives a double and the 14 digits of Lua's `tostring`.
 //!
 //! ```text
-//!                       SCAN                            HSCAN, SSCAN, ZSCAN
-//! short   byte order           slot << 32 | 32 bits            46 bits of the position's hash
-//!         hash order    2^46 | slot << 20 | 20 bits     2^46 | 34 bits
-//! long    byte order           slot << 48 | 48 bits            62 bits
-//!         hash order    2^62 | slot << 48 | 48 bits     2^62 | 62 bits
+//!               SCAN                            HSCAN, SSCAN, ZSCAN
+//! byte order           slot << 32 | 32 bits            46 bits of the position's hash
+//! hash order    2^46 | slot << 20 | 20 bits     2^46 | 34 bits
 //! ```
 //!
 //! The table is shared by all connections and bounded. Equal positions have equal cursors, so
@@ -41,7 +37,6 @@ use std::collections::HashMap;
 use std::mem;
 
 use bytes::Bytes;
-use neokv_encoding::level;
 use parking_lot::Mutex;
 
 use crate::stable_hash::stable_hash;
@@ -52,8 +47,8 @@ const GENERATION_POSITIONS: usize = 32 * 1024;
 const GENERATION_BYTES: usize = 8 * 1024 * 1024;
 /// The bits of a slot number.
 const SLOT_BITS: u32 = 14;
-/// Every short cursor is below this.
-const SHORT_END: u64 = (1 << 46) + (1 << 34);
+/// The bit that marks the order of hashes.
+const HASH_ORDER: u64 = 1 << 46;
 
 /// What a scan walks over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,11 +67,6 @@ pub enum Owner<'a> {
 }
 
 impl Owner<'_> {
-    /// The hash of a position, as long cursors carry it; never 0, and the same on every node.
-    pub fn hash(self, position: &[u8]) -> u64 {
-        CursorForm::Long.layout(self, Order::Bytes).hash(position)
-    }
-
     fn full_hash(self, position: &[u8]) -> u64 {
         let position = position.iter().copied();
         match self {
@@ -94,32 +84,17 @@ impl Owner<'_> {
     fn tag(self) -> u64 {
         self.full_hash(&[])
     }
-
-    /// The long cursor that goes on in the order of hashes, from `hash`. `slot` is 0 for
-    /// collections.
-    #[cfg(test)]
-    pub(crate) fn hash_cursor(self, slot: u16, hash: u64) -> u64 {
-        CursorForm::Long.layout(self, Order::Hashes).cursor(slot, hash)
-    }
 }
 
-/// The slot that a long cursor of SCAN carries.
+/// The slot that a cursor of SCAN carries.
 pub fn slot_of_cursor(cursor: u64) -> u16 {
-    CursorForm::Long.slot(cursor)
+    let layout = Layout::new(Owner::Keys { namespace: 0 }, Order::of(cursor));
+    u16::try_from((cursor >> layout.hash_bits) & ((1 << SLOT_BITS) - 1)).unwrap_or(0)
 }
 
-/// The long cursor of SCAN that starts at the beginning of a slot, which must not be slot 0.
+/// The cursor of SCAN that starts at the beginning of a slot.
 pub fn slot_cursor(slot: u16) -> u64 {
-    CursorForm::Long.slot_cursor(slot)
-}
-
-/// How a cursor is laid out; the module has the bits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CursorForm {
-    /// Up to 63 bits.
-    Long,
-    /// Up to 14 decimal digits.
-    Short,
+    Layout::new(Owner::Keys { namespace: 0 }, Order::Bytes).cursor(slot, 0)
 }
 
 /// The order in which a scan visits a slot or a collection.
@@ -129,7 +104,13 @@ pub(crate) enum Order {
     Hashes,
 }
 
-/// The bits of the cursors of one form, owner and order.
+impl Order {
+    fn of(cursor: u64) -> Order {
+        if cursor & HASH_ORDER == 0 { Order::Bytes } else { Order::Hashes }
+    }
+}
+
+/// The bits of the cursors of one owner and order.
 #[derive(Clone, Copy)]
 pub(crate) struct Layout<'a> {
     owner: Owner<'a>,
@@ -138,53 +119,17 @@ pub(crate) struct Layout<'a> {
     hash_bits: u32,
 }
 
-impl CursorForm {
-    /// The form of the cursors that are issued at a format level. A store of an earlier release
-    /// would take a short cursor for one of slot 0, and start the scan again.
-    pub fn issued_at(level: u32) -> CursorForm {
-        if level >= level::CORRECTIONS { CursorForm::Short } else { CursorForm::Long }
-    }
-
-    /// The form of a cursor that arrives at a format level.
-    pub fn of(cursor: u64, level: u32) -> CursorForm {
-        if cursor < SHORT_END { CursorForm::issued_at(level) } else { CursorForm::Long }
-    }
-
-    /// The slot that a cursor of SCAN carries.
-    pub fn slot(self, cursor: u64) -> u16 {
-        let layout = self.layout(Owner::Keys { namespace: 0 }, self.order(cursor));
-        u16::try_from((cursor >> layout.hash_bits) & ((1 << SLOT_BITS) - 1)).unwrap_or(0)
-    }
-
-    /// The cursor of SCAN that starts at the beginning of a slot.
-    pub fn slot_cursor(self, slot: u16) -> u64 {
-        self.layout(Owner::Keys { namespace: 0 }, Order::Bytes).cursor(slot, 0)
-    }
-
-    pub(crate) fn layout(self, owner: Owner<'_>, order: Order) -> Layout<'_> {
-        let bits = match (self, order) {
-            (CursorForm::Long, _) => 62,
-            (CursorForm::Short, Order::Bytes) => 46,
+impl Layout<'_> {
+    pub(crate) fn new(owner: Owner<'_>, order: Order) -> Layout<'_> {
+        let (flag, bits) = match order {
+            Order::Bytes => (0, 46),
             // Equal hashes share a page, so few bits lose nothing.
-            (CursorForm::Short, Order::Hashes) => 34,
+            Order::Hashes => (HASH_ORDER, 34),
         };
         let hash_bits = if matches!(owner, Owner::Keys { .. }) { bits - SLOT_BITS } else { bits };
-        Layout { owner, flag: if order == Order::Hashes { self.flag() } else { 0 }, hash_bits }
+        Layout { owner, flag, hash_bits }
     }
 
-    fn order(self, cursor: u64) -> Order {
-        if cursor & self.flag() == 0 { Order::Bytes } else { Order::Hashes }
-    }
-
-    fn flag(self) -> u64 {
-        match self {
-            CursorForm::Long => 1 << 62,
-            CursorForm::Short => 1 << 46,
-        }
-    }
-}
-
-impl Layout<'_> {
     /// The hash of a position; never 0, and the same on every node.
     pub(crate) fn hash(self, position: &[u8]) -> u64 {
         self.hash_in(self.owner.full_hash(position)).max(1)
@@ -246,29 +191,12 @@ impl CursorTable {
         CursorTable { generations: Mutex::new(Generations { divisor, ..Generations::default() }) }
     }
 
-    /// Remembers a position and returns its long cursor, which is never 0. `slot` is 0 for
-    /// positions inside a collection.
-    pub fn remember(&self, owner: Owner<'_>, slot: u16, position: Bytes) -> u64 {
-        let cursor = slot_cursor(slot) | owner.hash(&position);
-        self.generations.lock().insert(cursor, owner.tag(), position);
-        cursor
-    }
-
-    /// Like [`CursorTable::remember`], in any form. `None` if the cursor would be ambiguous: it
-    /// already stands for another position, or it is a long one that looks like a short one. The
-    /// caller then tries another position.
-    pub fn issue(
-        &self,
-        form: CursorForm,
-        owner: Owner<'_>,
-        slot: u16,
-        position: &[u8],
-    ) -> Option<u64> {
-        let layout = form.layout(owner, Order::Bytes);
+    /// Remembers a position and returns its cursor, which is never 0. `slot` is 0 for positions
+    /// inside a collection. `None` if the cursor already stands for another position: the caller
+    /// then tries the next one.
+    pub fn issue(&self, owner: Owner<'_>, slot: u16, position: &[u8]) -> Option<u64> {
+        let layout = Layout::new(owner, Order::Bytes);
         let cursor = layout.cursor(slot, layout.hash(position));
-        if form == CursorForm::Long && cursor < SHORT_END {
-            return None;
-        }
         let entry = (owner.tag(), Bytes::copy_from_slice(position));
         let mut generations = self.generations.lock();
         if generations.get(cursor).is_some_and(|taken| *taken != entry) {
@@ -278,15 +206,10 @@ impl CursorTable {
         Some(cursor)
     }
 
-    /// What a long cursor means to the walk over `owner`. Every number means something.
+    /// What a cursor means to the walk over `owner`. Every number means something.
     pub fn meaning(&self, owner: Owner<'_>, cursor: u64) -> CursorMeaning {
-        self.meaning_in(CursorForm::Long, owner, cursor)
-    }
-
-    /// Like [`CursorTable::meaning`], in any form.
-    pub fn meaning_in(&self, form: CursorForm, owner: Owner<'_>, cursor: u64) -> CursorMeaning {
-        let order = form.order(cursor);
-        let hash = form.layout(owner, order).hash_in(cursor);
+        let order = Order::of(cursor);
+        let hash = Layout::new(owner, order).hash_in(cursor);
         if order == Order::Hashes {
             CursorMeaning::HashOrder(hash)
         } else if hash == 0 {
@@ -342,31 +265,29 @@ mod tests {
     fn cursors_find_their_positions_and_carry_the_slot() {
         let table = CursorTable::new();
         let position = Bytes::from_static(b"position");
-        let cursor = table.remember(KEYS, 16383, position.clone());
-        assert_eq!(cursor >> 62, 0);
+        let cursor = table.issue(KEYS, 16383, &position).unwrap();
         assert_eq!(slot_of_cursor(cursor), 16383);
         assert_eq!(table.meaning(KEYS, cursor), CursorMeaning::At(position.clone()));
-        assert_eq!(table.remember(KEYS, 16383, position.clone()), cursor);
+        assert_eq!(table.issue(KEYS, 16383, &position).unwrap(), cursor);
         assert!(!is_known(&table, KEYS, cursor ^ 2));
         // Another process knows the hash alone.
-        let hash = KEYS.hash(&position);
+        let hash = Layout::new(KEYS, Order::Bytes).hash(&position);
         let meaning = CursorTable::new().meaning(KEYS, cursor);
         assert_eq!(meaning, CursorMeaning::Forgotten(hash));
-        let hash_cursor = KEYS.hash_cursor(16383, hash);
+        let hash_cursor = Layout::new(KEYS, Order::Hashes).cursor(16383, 77);
         assert_eq!(slot_of_cursor(hash_cursor), 16383);
-        assert_eq!(table.meaning(KEYS, hash_cursor), CursorMeaning::HashOrder(hash));
+        assert_eq!(table.meaning(KEYS, hash_cursor), CursorMeaning::HashOrder(77));
         assert_eq!(table.meaning(KEYS, slot_cursor(5)), CursorMeaning::Beginning);
     }
 
     #[test]
-    fn the_greatest_short_cursors_have_14_digits() {
-        const { assert!(SHORT_END <= 10_u64.pow(14)) };
+    fn the_greatest_cursors_have_14_digits() {
         for order in [Order::Bytes, Order::Hashes] {
             for (owner, slot) in [(KEYS, 16383), (Owner::Collection { prefix: b"c" }, 0)] {
-                let layout = CursorForm::Short.layout(owner, order);
+                let layout = Layout::new(owner, order);
                 let cursor = layout.cursor(slot, layout.hash_in(u64::MAX));
-                assert_eq!(CursorForm::of(cursor, level::MAX), CursorForm::Short);
-                assert_eq!(CursorForm::Short.slot(cursor), 16383);
+                assert!(cursor < 10_u64.pow(14));
+                assert_eq!(slot_of_cursor(cursor), 16383);
             }
         }
     }
@@ -375,7 +296,7 @@ mod tests {
     fn a_cursor_of_another_owner_is_unknown() {
         let table = CursorTable::new();
         let one = Owner::Collection { prefix: b"one" };
-        let cursor = table.remember(one, 0, Bytes::from_static(b"m"));
+        let cursor = table.issue(one, 0, b"m").unwrap();
         assert!(is_known(&table, one, cursor));
         assert!(!is_known(&table, Owner::Collection { prefix: b"two" }, cursor));
         assert!(!is_known(&table, KEYS, cursor));
@@ -385,10 +306,10 @@ mod tests {
     fn the_table_is_bounded_and_forgets_what_is_not_used() {
         let table = CursorTable::new();
         let position = |n: usize| Bytes::from(n.to_string());
-        let first = table.remember(KEYS, 0, position(0));
-        let used = table.remember(KEYS, 0, position(1));
+        let first = table.issue(KEYS, 0, &position(0)).unwrap();
+        let used = table.issue(KEYS, 0, &position(1)).unwrap();
         for n in 2..3 * GENERATION_POSITIONS {
-            table.remember(KEYS, 0, position(n));
+            table.issue(KEYS, 0, &position(n));
             if n % 1000 == 0 {
                 assert!(is_known(&table, KEYS, used));
             }
@@ -405,7 +326,7 @@ mod tests {
         for n in 0..100u32 {
             let mut position = vec![0u8; 1024 * 1024];
             position.extend_from_slice(&n.to_be_bytes());
-            table.remember(KEYS, 0, Bytes::from(position));
+            table.issue(KEYS, 0, &position);
         }
         let generations = table.generations.lock();
         assert!(generations.young.positions.len() + generations.old.positions.len() <= 20);

@@ -103,7 +103,7 @@ impl<'a> Tx<'a> {
         Tx {
             source,
             random,
-            level: neokv_encoding::level::BASE,
+            level: neokv_encoding::level::MAX,
             pack_limit: None,
             edits: Vec::new(),
             dirty: false,

@@ -148,7 +148,8 @@ impl<'a> View<'a> {
     /// A view over `source`.
     #[inline]
     pub fn new(source: ViewSource<'a>) -> View<'a> {
-        let (level, ignores_expiry) = (neokv_encoding::level::BASE, false);
+        let level = neokv_encoding::level::MAX;
+        let ignores_expiry = false;
         let (expired, time_use, rank_demand, lookups) = (None, None, None, None);
         View { source, expired, time_use, rank_demand, lookups, edits: &[], level, ignores_expiry }
     }

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use neokv_encoding::hlc;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::PackLimit;
 use neokv_encoding::slot::SlotRange;
-use neokv_encoding::{hlc, level};
 use neokv_engine::{ForeignRows, Overlay, Savepoint, Unapplied};
 use neokv_raftstore::{EvaluationContext, Projection, SplitMix64};
 use neokv_resp::Reply;
@@ -228,11 +228,6 @@ impl<'e> Draft<'e> {
         self.scratch.begin_command();
         if self.logged.is_empty() {
             self.recorder = Recorder::open(&self.scratch, self.slots)?;
-        }
-        if self.recorder.is_some() && self.head.level < level::JOURNAL {
-            return Err(CommandError::custom(
-                "TRYAGAIN this store has not reached the cluster's format level",
-            ));
         }
         Ok(())
     }

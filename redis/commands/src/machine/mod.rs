@@ -142,7 +142,7 @@ impl StateMachine for RedisMachine {
     }
 
     fn encode(&self, stamp: Stamp, commands: &[LogCommand]) -> Bytes {
-        self.encode_at(level::BASE, stamp, commands)
+        self.encode_at(level::MAX, stamp, commands)
     }
 
     fn encode_at(&self, level: u32, stamp: Stamp, commands: &[LogCommand]) -> Bytes {

@@ -181,8 +181,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Connection;
                     one_of("mode", &[token("WRITE"), token("ALL")]).optional().since("6.2.0")
                 ],
                 history: &[("6.2.0", "Takes `WRITE` or `ALL`.")],
-                help: &["PAUSE <ms> [WRITE|ALL]", "    Holds back all commands, or writes."],
-                level: APPLICATIONS;
+                help: &["PAUSE <ms> [WRITE|ALL]", "    Holds back all commands, or writes."];
             "client|reply", 3, session!(reply), [NoScript Loading Stale], "3.2.0", "O(1)",
                 "Turn replies off or on for this connection, or skip the next one.",
                 arguments: &[one_of("on_off_skip", &[token("ON"), token("OFF"), token("SKIP")])],
@@ -249,7 +248,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { Connection;
             "client|unpause", 2, session!(admin::unpause), [Admin NoScript Loading Stale], "6.2.0",
                 "O(N) for N waiting clients", "End a CLIENT PAUSE before its time is over.",
                 help: &["UNPAUSE", "    Ends a pause."],
-                level: APPLICATIONS,
                 roles: &[EndsPause];
         };
 };

@@ -20,8 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use neokv_encoding::catalog::{self, Catalog, SETTINGS};
-use neokv_encoding::level;
+use neokv_encoding::catalog::{Catalog, SETTINGS};
 use neokv_meta::observe::logging;
 use neokv_resp::Reply;
 use tracing::Level;
@@ -119,11 +118,10 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     if changes.is_empty() {
         return set_local();
     }
-    if services.level.get() < catalog::LEVEL || !copy.is_open() {
+    if !copy.is_open() {
         apply_settings(cx.host, &changes);
         let has_events = changes.section(SETTINGS).any(|(name, _)| name == EventClasses::OPTION);
-        // Stores of earlier releases take no notices.
-        if has_events && services.level.get() >= level::APPLICATIONS {
+        if has_events {
             cx.session.broadcast = Some(Notice::SelectEvents(services.events.get()));
         }
         return set_local();
@@ -378,19 +376,11 @@ impl<'a> Configuration<'a> {
         let text = String::from_utf8_lossy(value);
         if args::is(name, EventClasses::OPTION) {
             let classes = EventClasses::parse(&text).map_err(|why| failed(name, why))?;
-            if classes.selects_any() && self.services.level.get() < level::APPLICATIONS {
-                let why = "keyspace notifications need format level 4; finish the upgrade first";
-                return Err(failed(name, why));
-            }
             return Ok(Some((EventClasses::OPTION, classes.to_string())));
         }
         if let Some(option) = self.journal_option(name) {
             let wrong = || failed(name, &format!("expected {}", option.kind.allowed()));
             let value = option.kind.parse(&text).ok_or_else(wrong)?;
-            if self.services.level.get() < level::JOURNAL {
-                let why = "the change journal needs format level 6; finish the upgrade first";
-                return Err(failed(name, why));
-            }
             return Ok(Some((option.name, option.kind.text(&value))));
         }
         // The log of a program that embeds the server is that program's own.

@@ -105,7 +105,7 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
         }
         "Modules" => {
             let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
-            for module in MODULES.iter().filter(|it| activity.level >= it.level) {
+            for module in &MODULES {
                 out.put("module", format_args!("name={},ver={VERSION},{rest}", module.name));
             }
         }

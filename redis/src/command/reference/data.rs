@@ -20,7 +20,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "restore",
-        "Accepts RDB versions up to 14 (12 below format level 5) and Valkey's 80, but no \
+        "Accepts RDB versions up to 14 and Valkey's 80, but no \
          [unsupported data](migrate.md#unsupported-and-converted-data). \
          There is no `rdb-version-check`. \
          `IDLETIME` and `FREQ` have no effect. `APPEND offset` adds the payload to an existing \
@@ -57,7 +57,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "scan hscan sscan zscan",
-        "Cursors have at most 14 digits (19 below format level 5) and refer to positions cached by \
+        "Cursors have at most 14 digits and refer to positions cached by \
          the server. An evicted cursor, or one from before a restart, still works, but is slower \
          and may return duplicates.",
     ),
@@ -77,10 +77,10 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "set delex digest",
-        "`IFNE`, `IFDEQ`, `IFDNE`, `DELEX` and `DIGEST` work as in Redis 8.8, from format level 7 \
-         on. As in Valkey, `SET` refuses a comparison beside another one, `NX` or `XX`.",
+        "`IFNE`, `IFDEQ`, `IFDNE`, `DELEX` and `DIGEST` work as in Redis 8.8. \
+         As in Valkey, `SET` refuses a comparison beside another one, `NX` or `XX`.",
     ),
-    ("bitop", "`DIFF`, `DIFF1`, `ANDOR` and `ONE` work as in Redis 8.8, from format level 7 on."),
+    ("bitop", "`DIFF`, `DIFF1`, `ANDOR` and `ONE` work as in Redis 8.8."),
     (
         "json.get json.set",
         "Redis 7.0 has no JSON commands. These follow Redis 8: see [JSON](json.md) for paths, \
@@ -117,7 +117,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("hscan zscan", "`NOVALUES` and `NOSCORES` ask for the names only, as in Valkey."),
     (
         "geosearch geosearchstore",
-        "Takes the `BYPOLYGON` of Valkey 9 from format level 5 on, with at most 1,024 vertices. \
+        "Takes the `BYPOLYGON` of Valkey 9, with at most 1,024 vertices. \
          The error for a missing member has the text of Redis, not that of Valkey.",
     ),
     ("cluster|myshardid", "From Redis 7.2. Returns the node's ID."),
@@ -152,14 +152,14 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "xadd xtrim xdelex xackdel",
-        "`KEEPREF`, `DELREF`, `ACKED`, `XDELEX` and `XACKDEL` work as in Redis 8.8, from format \
-         level 7 on. With `DELREF` or `ACKED`, `~` trims exactly, up to `LIMIT` entries. If an \
+        "`KEEPREF`, `DELREF`, `ACKED`, `XDELEX` and `XACKDEL` work as in Redis 8.8. \
+         With `DELREF` or `ACKED`, `~` trims exactly, up to `LIMIT` entries. If an \
          `ACKED` trim leaves a gap, a `max-deleted-entry-id` of `0-0` becomes `0-1`. Each such \
          trim examines the pending entries that it skips.",
     ),
     (
         "xreadgroup",
-        "`CLAIM` works as in Redis 8.8, from format level 7 on. Entries that were delivered in the \
+        "`CLAIM` works as in Redis 8.8. Entries that were delivered in the \
          same millisecond are claimed in the order of their ids. Each call scans all pending \
          entries of the group, so prefer `XAUTOCLAIM` if there are many thousands.",
     ),
@@ -173,7 +173,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "xreadgroup xclaim xautoclaim",
         "As in Redis 7.2, a call creates its consumer even if it finds nothing, and resets the \
          idle time (unless that is below 50 ms). `entries-read` and `lag` allow for trimmed and \
-         deleted entries, as in Valkey. All this needs format level 5.",
+         deleted entries, as in Valkey.",
     ),
     (
         "xtrim xgroup",
@@ -189,7 +189,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "hexpire hpexpire hexpireat hpexpireat hpersist httl hpttl hexpiretime hpexpiretime hgetex \
          hsetex hgetdel",
-        "These work as in Valkey 9, from format level 5 on. Redis 7.0 has none of them, and later \
+        "These work as in Valkey 9. Redis 7.0 has none of them, and later \
          releases of Redis word some errors differently. The word `FIELDS` is always checked. An \
          expiring field takes three rows instead of one. `INFO keyspace` shows \
          `keys_with_volatile_items` only if it is not 0. There is no `import-mode`.",

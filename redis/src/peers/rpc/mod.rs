@@ -1,13 +1,10 @@
 //! The one call between stores, for everything that does not go through the Raft log.
 //!
-//! `proto/peer.proto` declares the messages. From [`level::PEER_SCHEMA`] they travel as protobuf
-//! after a first byte of 3, and below it in the formats of [`compat`]. A store accepts both at any
-//! level, and responds in the format of the request.
+//! `proto/peer.proto` declares the messages, which travel as protobuf after a first byte of 3.
 //!
 //! A [`Call`] is never repeated here. Only its caller knows what a lost one means.
 
 mod commands;
-pub(crate) mod compat;
 mod items;
 mod reroute;
 mod resp;
@@ -21,7 +18,6 @@ mod schema {
 }
 
 use bytes::{Buf, Bytes};
-use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 use neokv_raftstore::transport::{Message, Transport, TransportError};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
@@ -34,7 +30,7 @@ pub(crate) use self::schema::peer_request::Body;
 pub(crate) use self::schema::peer_response::Body as Response;
 pub(crate) use self::schema::query::Question;
 pub(crate) use self::schema::*;
-pub use self::target::{FormatError, Head, Kind, MOST_BYTES, Refusal};
+pub use self::target::{FormatError, Head, MOST_BYTES, Refusal};
 
 /// The first byte of a message in protobuf.
 const TAG: u8 = 3;
@@ -50,28 +46,13 @@ const OTHER_FIELDS: usize = 32;
 #[derive(Clone)]
 pub(crate) struct Call {
     region: u64,
-    bytes: Bytes,
-    format: Format,
-}
-
-/// The format of the response to a request.
-#[derive(Clone, Copy)]
-pub(crate) enum Format {
-    Protobuf,
-    Released(compat::Expected),
+    pub(crate) bytes: Bytes,
 }
 
 impl Call {
-    /// Encodes a request for the stores of a cluster at this format level.
-    pub(crate) fn new(active_level: u32, target: Option<Target>, body: Body) -> Call {
+    pub(crate) fn new(target: Option<Target>, body: Body) -> Call {
         let region = target.map_or(0, |target| target.region);
-        if active_level >= level::PEER_SCHEMA {
-            let bytes = encode(&PeerRequest { target, body: Some(body) });
-            return Call { region, bytes, format: Format::Protobuf };
-        }
-        let target = target.unwrap_or_default();
-        let format = Format::Released(compat::Expected::of(target, &body));
-        Call { region, bytes: compat::encode_request(target, body), format }
+        Call { region, bytes: encode(&PeerRequest { target, body: Some(body) }) }
     }
 
     /// Sends the request, which is on its way when this returns.
@@ -81,42 +62,26 @@ impl Call {
         store: u64,
     ) -> impl Future<Output = Result<Response, TransportError>> + Send + use<> {
         let response = transport.call(store, Message::command(self.region, self.bytes.clone()));
-        let format = self.format;
-        async move { Ok(format.decode(response.await?)?) }
+        async move { Ok(Response::from_bytes(response.await?)?) }
     }
 }
 
-/// Decodes a request of any format.
-pub(crate) fn receive(bytes: Bytes) -> Result<(Target, Body, Format), FormatError> {
-    if bytes.first() != Some(&TAG) {
-        let (target, body) = compat::decode_request(bytes)?;
-        let format = Format::Released(compat::Expected::of(target, &body));
-        return Ok((target, body, format));
-    }
+/// Decodes a request.
+pub(crate) fn receive(bytes: Bytes) -> Result<(Target, Body), FormatError> {
     let PeerRequest { target, body } = decode(bytes)?;
     let body = body.ok_or(FormatError::Malformed("body"))?;
-    Ok((target.unwrap_or_default(), body, Format::Protobuf))
-}
-
-impl Format {
-    pub(crate) fn encode(self, response: Response) -> Bytes {
-        match self {
-            Format::Protobuf => encode(&PeerResponse { body: Some(response) }),
-            Format::Released(expected) => expected.encode(response),
-        }
-    }
-
-    fn decode(self, bytes: Bytes) -> Result<Response, FormatError> {
-        match self {
-            Format::Protobuf => {
-                decode::<PeerResponse>(bytes)?.body.ok_or(FormatError::Malformed("body"))
-            }
-            Format::Released(expected) => expected.decode(bytes),
-        }
-    }
+    Ok((target.unwrap_or_default(), body))
 }
 
 impl Response {
+    pub(crate) fn into_bytes(self) -> Bytes {
+        encode(&PeerResponse { body: Some(self) })
+    }
+
+    pub(crate) fn from_bytes(bytes: Bytes) -> Result<Response, FormatError> {
+        decode::<PeerResponse>(bytes)?.body.ok_or(FormatError::Malformed("body"))
+    }
+
     pub(crate) fn ack(has_effect: bool) -> Response {
         Response::Ack(Ack { has_effect, needs_resync: false })
     }
@@ -161,10 +126,11 @@ fn encode(message: &impl prost::Message) -> Bytes {
 }
 
 fn decode<M: prost::Message + Default>(mut bytes: Bytes) -> Result<M, FormatError> {
-    if bytes.try_get_u8() != Ok(TAG) {
-        return Err(FormatError::Malformed("version"));
+    match bytes.try_get_u8() {
+        Ok(TAG) => decode_bounded(bytes, 1),
+        Ok(other) => Err(FormatError::Version(other)),
+        Err(_) => Err(FormatError::Malformed("version")),
     }
-    decode_bounded(bytes, 1)
 }
 
 /// Decodes a message whose lists are nested `depth` deep, unless they are too long.

@@ -20,20 +20,9 @@ pub enum FormatError {
     Malformed(&'static str),
 }
 
-/// Whether a request changes the keyspace.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// Reads. Without commands it only asks whether the Region may be read there now.
-    Read,
-    /// Writes.
-    Write,
-}
-
 /// What a request says before its commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// What its commands are.
-    pub kind: Kind,
     /// The Region.
     pub region: u64,
     /// The epoch by which the commands were routed.
@@ -79,10 +68,10 @@ impl Head {
 }
 
 impl Target {
-    pub(crate) fn head(self, kind: Kind) -> Head {
+    pub(crate) fn head(self) -> Head {
         let Target { region, version, conf_ver, namespace, seed, reply_bytes, .. } = self;
         let epoch = Epoch { version, conf_ver };
-        Head { kind, region, epoch, namespace, seed, protocol: self.protocol(), reply_bytes }
+        Head { region, epoch, namespace, seed, protocol: self.protocol(), reply_bytes }
     }
 
     pub(crate) fn protocol(self) -> Protocol {

@@ -1,9 +1,9 @@
 //! Whether a command may run: the checks between its bytes and its handler, in Redis's order.
 //!
 //! ```text
-//! known? ─ arity? ─ logged in? ─ permitted? ─ no refused MULTI, a database? ─ quota? ─► Call
-//!   │        │          │            │                    │                     │
-//!   └────────┴──────────┴────────────┴────────────────────┴─────────────────────┴──► Refusal
+//! known? ─ arity? ─ logged in? ─ permitted? ─ a database? ─ quota? ─► Call
+//!   │        │          │            │            │           │
+//!   └────────┴──────────┴────────────┴────────────┴───────────┴──► Refusal
 //! ```
 //!
 //! A command that may run is then routed to the Region of its keys:
@@ -12,7 +12,6 @@
 //! also from a store that is full.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
 use neokv_resp::Protocol;
 
@@ -25,7 +24,6 @@ use crate::command::{Args, Command, Handler, args, nested, sentinel, table};
 use crate::error::{CommandError, shown};
 use crate::session::Session;
 use crate::session::queue::{Queue, Watched};
-use crate::session::transaction::{RefusedTransaction, TransactionCommand};
 use crate::state::feed::ONLY_XREAD;
 use crate::state::host::Host;
 
@@ -100,11 +98,6 @@ pub(crate) fn resolve(
     session: &mut Session,
     args: &Args,
 ) -> Result<Call, Refusal> {
-    if (state.level < level::APPLICATIONS || session.transaction != RefusedTransaction::default())
-        && let Some(refusal) = refuse_transaction(session, args)
-    {
-        return Err(refusal);
-    }
     check(state, session, args).map_err(|refusal| abort_transaction(session, args, refusal))
 }
 
@@ -162,10 +155,6 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
         let host = state.host.ok_or_else(|| refuse(NOAUTH.to_owned()))?;
         authorize(host, (session, user), (command, args), command)
             .map_err(|error| refuse(error.to_string()))?;
-    }
-    // After a refused MULTI, everything up to EXEC or DISCARD is refused too.
-    if let Some(text) = session.transaction.refusal(|| command.is(Role::Resets)) {
-        return Err(refuse(text.to_owned()));
     }
     if session.is_subscribed()
         && session.protocol == Protocol::Resp2
@@ -247,17 +236,6 @@ pub(crate) fn note_refused_watch(session: &mut Session, args: &Args) {
         let slot = args.get(1).map_or(0, |key| slot_of(key));
         session.watches.push(Watched { token: Watched::INVALID, slots: [slot; 2] });
     }
-}
-
-/// Refuses a command of a transaction below the format level that has transactions.
-fn refuse_transaction(session: &mut Session, args: &Args) -> Option<Refusal> {
-    let command = TransactionCommand::of(table::find_logged(args)?)?;
-    let text = if session.is_authenticated() {
-        session.transaction.advance(command, args)
-    } else {
-        NOAUTH.into()
-    };
-    Some(Refusal::Error { position: None, text: text.into_owned() })
 }
 
 /// The refusal of a command that is not in the table.

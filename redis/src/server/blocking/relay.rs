@@ -23,7 +23,7 @@ use neokv_raftstore::task;
 
 use super::attempt::{Attempt, WaitTerms};
 use crate::machine::Statement;
-use crate::peers::rpc::{Body, Head, Kind, Leave, Park, PollWaiters, Refusal, Response, WaitEnds};
+use crate::peers::rpc::{Body, Head, Leave, Park, PollWaiters, Refusal, Response, WaitEnds};
 use crate::server::remote::leader::Answer;
 use crate::server::remote::{Origin, RemoteLeader, requests};
 use crate::server::routing::refusals::write_refused;
@@ -44,7 +44,7 @@ impl RemoteLeader {
         statement: &mut Statement,
         terms: WaitTerms,
     ) -> Attempt<I> {
-        let (head, mut leader) = (Head::new(Kind::Write, region, origin), self.clone());
+        let (head, mut leader) = (Head::new(region, origin), self.clone());
         // The second time, to the store that the first has named as the leader.
         for _ in 0..2 {
             let (ticket, is_new) = relays.join(leader.store, region.slots.start);

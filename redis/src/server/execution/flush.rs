@@ -127,7 +127,7 @@ impl Task for Flush<'_> {
         let leaders = Vec::from_iter(regions.into_iter().map(|to| Leader::new(context, to)));
         // Where one refuses already, none is asked: so nothing happens.
         check_serve(writer, &leaders, command).await?;
-        if locks.is_none() && leaders.len() > 1 && context.services.may_lock_regions() {
+        if locks.is_none() && leaders.len() > 1 && context.services.may_span() {
             let (flush, wait) = ((writer.origin(), command.clone()), &mut writer.routes.wait);
             *locks = Some(coordinator::lock_keyspace(writer.link, flush, wait).await??);
         }

@@ -15,7 +15,6 @@ use crate::machine::LogCommand;
 use crate::server::Context;
 use crate::server::leader::Leader;
 use crate::server::leader::proposal::{Proposal, Terms};
-use crate::server::leader::snapshot::is_for_snapshot;
 use crate::server::routing::{
     NoRoute, Router, Target, changing, leader_of_slot, needs_all_keys, unnamed_slots,
 };
@@ -67,7 +66,8 @@ pub(super) fn plan<'c>(
                 continue;
             }
         };
-        let (region, is_for_snapshot) = (to.descriptor.id, is_for_snapshot(context, to, &command));
+        let region = to.descriptor.id;
+        let is_for_snapshot = is_read_only(&command);
         // Nearly always the last one.
         let known = groups.iter_mut().rev().find(|it| it.leader.descriptor().id == region);
         // Only a further round keeps the order between writes and requests on a snapshot.
@@ -171,8 +171,7 @@ fn route<'r>(
             {
                 let sorts = command.calls().filter(|(it, _)| it.keys.len() > 1);
                 write.slots.extend(sorts.flat_map(|(it, args)| unnamed_slots(it, args)));
-                if context.services.may_lock_regions()
-                    && command.calls().any(|(it, _)| needs_all_keys(it))
+                if context.services.may_span() && command.calls().any(|(it, _)| needs_all_keys(it))
                 {
                     write.slots.extend([0, SLOTS - 1]);
                 }

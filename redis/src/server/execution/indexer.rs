@@ -42,7 +42,7 @@ async fn build(context: &Arc<Context>) {
 async fn step(context: &Arc<Context>, key: UserKey) -> Option<Reply> {
     let UserKey { slot, namespace, key } = key;
     let args = build_step(key);
-    let command = table::find_logged(&args).filter(|it| it.check_level(context.level()).is_ok())?;
+    let command = table::find_logged(&args)?;
     let command = LogCommand::Client { namespace, command, args };
     let origin = Origin::direct(namespace, Protocol::Resp2);
     let reply = Unattended { context, origin, slot, command, is_essential: false }.run().await;

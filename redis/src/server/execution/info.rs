@@ -10,7 +10,7 @@ use neokv_resp::Reply;
 
 use crate::command::{Args, info};
 use crate::namespace::DATABASES;
-use crate::peers::rpc::{Head, Kind};
+use crate::peers::rpc::Head;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::remote::{Origin, RemoteLeader};
 use crate::server::routing::destination::descriptor_of;
@@ -91,7 +91,7 @@ async fn add_other_stores(
         for info in &regions {
             let Some(store) = info.leader else { continue };
             let descriptor = descriptor_of(info);
-            let head = Head::new(Kind::Read, &descriptor, origin);
+            let head = Head::new(&descriptor, origin);
             let read = RemoteLeader::new(store, context).read(&descriptor, head, &[&dbsize]);
             asking.push(tokio::time::timeout(TIMEOUT, read).map(move |answer| (index, answer)));
         }

@@ -19,7 +19,7 @@ use crate::session::queue::Queued;
 /// Carries out what FUNCTION LOAD, RESTORE, DELETE or FLUSH has asked for.
 pub(crate) async fn change(context: Arc<Context>, actor: Actor, change: Change) -> CommandResult {
     let namespace = actor.namespace.unwrap_or_default();
-    let stamp = functions::stamp(&context.schema.catalog().current(), context.level());
+    let stamp = functions::stamp(&context.schema.catalog().current());
     let change = load(&context, namespace, change).await?;
     let may_repeat = has_masters(&context);
     let edit = move |catalog: &mut _| change.apply(catalog, namespace, may_repeat, stamp);
@@ -87,7 +87,8 @@ pub(crate) async fn plan_calls(
             let loading = Box::pin(load(&context, namespace, *change));
             let Ok(change) = link.while_open(loading).await? else { continue };
             let mut changed = (*catalog).clone();
-            if change.apply(&mut changed, namespace, has_masters(&context), None).is_ok() {
+            let stamp = functions::stamp(&catalog);
+            if change.apply(&mut changed, namespace, has_masters(&context), stamp).is_ok() {
                 catalog = Arc::new(changed);
             }
         }

@@ -136,9 +136,7 @@ impl Reader<'_> {
 
     fn needs_one_instant(&self) -> bool {
         let Request { context, call, .. } = &self.request;
-        call.command.is(Role::ListsKeys)
-            && context.services.may_lock_regions()
-            && scope::is_whole(context)
+        call.command.is(Role::ListsKeys) && context.services.may_span() && scope::is_whole(context)
     }
 
     async fn list_keys(
@@ -170,7 +168,7 @@ impl Reader<'_> {
         let mut read = match part {
             Part::Permitted(read) => read,
             Part::Replied(reply) => {
-                return Ok(Outcome::Reply(Ok(confine(reply, self.scan_slots, context.level()))));
+                return Ok(Outcome::Reply(Ok(confine(reply, self.scan_slots))));
             }
         };
         let local = LocalRead {
@@ -192,7 +190,7 @@ impl Reader<'_> {
         let scan_slots = self.scan_slots.cloned();
         self.on_blocking_pool(read.slot, move |context, args| {
             let outcome = read.run_on_snapshot(context, handler, args)?;
-            Ok(outcome.map(|reply| confine(reply, scan_slots.as_ref(), context.level())))
+            Ok(outcome.map(|reply| confine(reply, scan_slots.as_ref())))
         })
         .await
     }

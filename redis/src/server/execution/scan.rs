@@ -10,7 +10,7 @@ use neokv_resp::Reply;
 use super::reads::Reader;
 use super::scan_cursors::resolve;
 use crate::command::scan::page::{ScanOptions, page_reply, parse_cursor};
-use crate::keyspace::cursor_table::CursorForm;
+use crate::keyspace::cursor_table::{slot_cursor, slot_of_cursor};
 use crate::server::Context;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::driver::{Failed, Routes, Task, drive};
@@ -35,13 +35,12 @@ pub(crate) async fn scan(reader: Reader<'_>) -> Result<Outcome, CloseReason> {
 /// found. A small keyspace then takes one call, as in Redis.
 async fn scan_whole(mut reader: Reader<'_>) -> Result<Outcome, CloseReason> {
     let count = ScanOptions::parse(reader.request.args, 2, true).map_or(0, |it| it.count);
-    let (sent, level) = (reader.request.args.clone(), reader.request.context.level());
+    let sent = reader.request.args.clone();
     let (mut cursor, mut keys) = match into_page(reader.run(None).await?) {
         Ok(page) => page,
         Err(outcome) => return Ok(outcome),
     };
-    let form = CursorForm::issued_at(level);
-    while cursor != 0 && cursor == form.slot_cursor(form.slot(cursor)) && count > keys.len() as u64
+    while cursor != 0 && cursor == slot_cursor(slot_of_cursor(cursor)) && count > keys.len() as u64
     {
         reader.request.args.splice(1..2, [cursor.to_string().into()]);
         // The next call meets this failure again.
@@ -70,7 +69,6 @@ async fn scan_led(reader: Reader<'_>) -> Result<Outcome, CloseReason> {
     let args = &mut *reader.request.args;
     // The handler refuses a cursor that is no number.
     let given = args.get(1).and_then(|word| parse_cursor(word).ok());
-    let level = reader.request.context.level();
     let position = match given {
         Some(0) => {
             let slots =
@@ -82,9 +80,9 @@ async fn scan_led(reader: Reader<'_>) -> Result<Outcome, CloseReason> {
                 let options = ScanOptions::parse(args, 2, true);
                 return Ok(Outcome::Reply(options.map(|_| page_reply(0, Vec::new()))));
             };
-            Some((CursorForm::issued_at(level).slot_cursor(first), slots))
+            Some((slot_cursor(first), slots))
         }
-        other => other.and_then(|alias| resolve(alias, level)),
+        other => other.and_then(resolve),
     };
     if let (Some((cursor, _)), Some(word)) = (&position, args.get_mut(1)) {
         *word = cursor.to_string().into();

@@ -16,7 +16,7 @@ use neokv_resp::Reply;
 
 use crate::command::scan::page::parse_cursor;
 use crate::keyspace::CursorTable;
-use crate::keyspace::cursor_table::{CursorForm, CursorMeaning, Owner};
+use crate::keyspace::cursor_table::{CursorMeaning, Owner, slot_cursor, slot_of_cursor};
 use crate::server::routing::scope::SlotSet;
 
 /// What aliases stand for; bounded. An alias is a hash of its meaning, so the nodes of one process
@@ -29,23 +29,22 @@ const OWNER: Owner<'static> = Owner::Keys { namespace: 0 };
 
 /// Replaces the cursor in a Region's page with the one that continues a scan over `slots`. Without
 /// slots, and for an error, the reply stays as it is.
-pub(crate) fn confine(mut reply: Reply, slots: Option<&SlotSet>, level: u32) -> Reply {
+pub(crate) fn confine(mut reply: Reply, slots: Option<&SlotSet>) -> Reply {
     if let Some(slots) = slots
         && let Reply::Array(parts) = &mut reply
         && let Some(Reply::Bulk(word)) = parts.first_mut()
         && let Ok(cursor @ 1..) = parse_cursor(word)
     {
-        *word = next_cursor(cursor, slots, level).to_string().into();
+        *word = next_cursor(cursor, slots).to_string().into();
     }
     reply
 }
 
 /// The cursor for the client, given that of the Region.
-fn next_cursor(cursor: u64, slots: &SlotSet, level: u32) -> u64 {
-    let (reached, form) =
-        (CursorForm::of(cursor, level).slot(cursor), CursorForm::issued_at(level));
+fn next_cursor(cursor: u64, slots: &SlotSet) -> u64 {
+    let reached = slot_of_cursor(cursor);
     let Some(slot) = slots.first_from(reached) else { return 0 };
-    let cursor = if slot == reached { cursor } else { form.slot_cursor(slot) };
+    let cursor = if slot == reached { cursor } else { slot_cursor(slot) };
     if slots.covers(SlotRange { start: slot, end: SLOTS }) {
         // An ordinary cursor means just that.
         return cursor;
@@ -57,7 +56,7 @@ fn next_cursor(cursor: u64, slots: &SlotSet, level: u32) -> u64 {
         meaning.put_u16(range.end);
     }
     loop {
-        if let Some(alias) = ALIASES.issue(form, OWNER, slot, &meaning) {
+        if let Some(alias) = ALIASES.issue(OWNER, slot, &meaning) {
             return alias;
         }
         // An empty range of slots changes the hash, and not the meaning.
@@ -66,8 +65,8 @@ fn next_cursor(cursor: u64, slots: &SlotSet, level: u32) -> u64 {
 }
 
 /// The Region's cursor and the slots that an alias stands for.
-pub(super) fn resolve(alias: u64, level: u32) -> Option<(u64, SlotSet)> {
-    let meaning = ALIASES.meaning_in(CursorForm::of(alias, level), OWNER, alias);
+pub(super) fn resolve(alias: u64) -> Option<(u64, SlotSet)> {
+    let meaning = ALIASES.meaning(OWNER, alias);
     let CursorMeaning::At(mut meaning) = meaning else { return None };
     let cursor = meaning.try_get_u64().ok()?;
     let range =
@@ -80,8 +79,6 @@ pub(super) fn resolve(alias: u64, level: u32) -> Option<(u64, SlotSet)> {
 
 #[cfg(test)]
 mod tests {
-    use neokv_encoding::level;
-
     use super::*;
 
     fn set(ranges: &[(u16, u16)]) -> SlotSet {
@@ -90,29 +87,16 @@ mod tests {
 
     #[test]
     fn scans_of_different_slots_have_different_cursors() {
-        for level in [level::APPLICATIONS, level::CORRECTIONS] {
-            let form = CursorForm::issued_at(level);
-            let (one, other) = (set(&[(0, 10), (20, 30)]), set(&[(0, 10)]));
-            let cursor = form.slot_cursor(5) | 77;
-            let aliases = [&one, &other].map(|slots| next_cursor(cursor, slots, level));
-            assert_eq!(aliases.map(|alias| form.slot(alias)), [5, 5]);
-            let meanings = aliases.map(|alias| resolve(alias, level));
-            assert_eq!(meanings, [Some((cursor, one.clone())), Some((cursor, other))]);
-            let skipped = resolve(next_cursor(form.slot_cursor(10), &one, level), level);
-            assert_eq!(skipped, Some((form.slot_cursor(20), set(&[(20, 30)]))));
-            assert_eq!(next_cursor(form.slot_cursor(30), &one, level), 0);
-            assert_eq!(next_cursor(cursor, &SlotSet::all(), level), cursor);
-            assert_eq!(resolve(cursor, level), None);
-        }
-    }
-
-    /// A quarter of the long aliases of slot 0 would look like short cursors, and are made again.
-    #[test]
-    fn an_alias_keeps_its_meaning_when_the_level_is_raised() {
-        let slots = set(&[(0, 10)]);
-        for cursor in 1..50 {
-            let alias = next_cursor(cursor, &slots, level::APPLICATIONS);
-            assert_eq!(resolve(alias, level::CORRECTIONS), Some((cursor, slots.clone())));
-        }
+        let (one, other) = (set(&[(0, 10), (20, 30)]), set(&[(0, 10)]));
+        let cursor = slot_cursor(5) | 77;
+        let aliases = [&one, &other].map(|slots| next_cursor(cursor, slots));
+        assert_eq!(aliases.map(slot_of_cursor), [5, 5]);
+        let meanings = aliases.map(resolve);
+        assert_eq!(meanings, [Some((cursor, one.clone())), Some((cursor, other))]);
+        let skipped = resolve(next_cursor(slot_cursor(10), &one));
+        assert_eq!(skipped, Some((slot_cursor(20), set(&[(20, 30)]))));
+        assert_eq!(next_cursor(slot_cursor(30), &one), 0);
+        assert_eq!(next_cursor(cursor, &SlotSet::all()), cursor);
+        assert_eq!(resolve(cursor), None);
     }
 }

@@ -22,7 +22,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::level;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_resp::Reply;
 
@@ -147,14 +146,11 @@ fn check_queued(
 
 /// Refuses a flush that would fail at EXEC, while the other commands took effect.
 fn check_flush(context: &Context, command: &Command) -> Result<(), Reply> {
-    let needs = if context.level() < level::CORRECTIONS {
-        "format level 5"
-    } else if !context.services.may_lock_regions() && context.topology.regions().len() > 1 {
-        "a keyspace of one Region"
-    } else {
+    if context.services.may_span() || context.topology.regions().len() <= 1 {
         return Ok(());
-    };
-    Err(Reply::error(format!("ERR '{}' inside a transaction needs {needs}", command.name)))
+    }
+    let name = command.name;
+    Err(Reply::error(format!("ERR '{name}' inside a transaction needs a keyspace of one Region")))
 }
 
 /// Runs the EXEC of an open transaction.
@@ -291,14 +287,13 @@ fn plan(
 }
 
 /// Whether the leader must publish the messages of these commands, because it may have others
-/// to send between them. Leaders of earlier releases cannot.
+/// to send between them.
 fn leader_publishes(context: &Context, queued: &[Queued]) -> bool {
     let (services, mut commands) = (&context.services, queued.iter().map(|it| it.command));
     let notifies = services.notifies();
     let may_publish =
         |it: &Command| matches!(it.handler, Handler::Evaluated) && !it.has(Flag::ReadOnly);
-    services.level.get() >= level::CORRECTIONS
-        && commands.any(|it| may_publish(it) || notifies && it.is_write())
+    commands.any(|it| may_publish(it) || notifies && it.is_write())
 }
 
 /// Runs the commands that the Region has not, and returns the reply to EXEC.

@@ -59,7 +59,6 @@ async fn has_record(context: &Context, status: &Status, id: Id) -> Result<bool, 
         Some(Response::Refused(_)) | None => {
             Err(format!("failed to check the cursor with Region {region} on store {store}"))
         }
-        // A store of release 0.1.4 cannot tell, and sends an empty page.
         Some(answer) => Ok(answer != Response::ack(false)),
     }
 }

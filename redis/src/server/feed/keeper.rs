@@ -11,9 +11,9 @@ use futures_util::future::join_all;
 use neokv_commands::command::journal::Control;
 use neokv_commands::keyspace::journal::Lanes;
 use neokv_encoding::family::Family;
+use neokv_encoding::hlc;
 use neokv_encoding::journal::{Head, Position, head_bounds};
 use neokv_encoding::slot::SlotRange;
-use neokv_encoding::{hlc, level};
 use neokv_engine::{Direction, KeyRange, Read};
 use tokio::sync::watch;
 
@@ -56,9 +56,6 @@ pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) 
 
 async fn keep(context: &Context) {
     let feed = context.services.feed();
-    if feed.is_enabled() && !context.has_journal() {
-        tracing::warn!("--journal-retention has no effect below format level {}", level::JOURNAL);
-    }
     let mut is_suspect = context.settings.config.trust_directory;
     for pass in 0u64.. {
         let is_rare = pass.is_multiple_of(RARELY);

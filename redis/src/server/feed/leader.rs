@@ -12,7 +12,6 @@ use neokv_commands::keyspace::journal;
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::{Head, Page, Position};
 use neokv_encoding::key::{self, RegionKind};
-use neokv_encoding::level;
 use neokv_encoding::region::Descriptor;
 use neokv_engine::{Read, Snapshot, simulation};
 use neokv_raftstore::{Region, delay_at};
@@ -212,8 +211,7 @@ async fn advance(context: &Context, request: &AdvanceHeads) -> Option<Response> 
 /// Proposes a command for the journal of a Region. The next heads show whether it took effect.
 pub(crate) async fn propose(region: &Region<RedisMachine>, generation: u8, control: Control) {
     let args = control.words(generation);
-    let is_active = region.config().level.get() >= level::JOURNAL;
-    let Some((_, command)) = table::find(&args).ok().filter(|_| is_active) else { return };
+    let Ok((_, command)) = table::find(&args) else { return };
     let commands = vec![LogCommand::Client { namespace: 0, command, args }];
     let proposal = region.staying_idle(region.propose(region.descriptor().epoch, commands));
     if let Ok(Err(error)) = timeout(WAIT, proposal).await {

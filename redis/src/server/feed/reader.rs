@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use neokv_encoding::hlc;
 use neokv_encoding::journal::feed::FeedError;
 use neokv_encoding::journal::{Id, Page, Position};
-use neokv_encoding::{hlc, level};
 use tokio::time::sleep;
 
 use super::stores::{Survey, survey};
@@ -40,17 +40,14 @@ pub(crate) struct Now {
 }
 
 impl<'c> Reader<'c> {
-    pub(crate) fn new(context: &'c Context) -> Result<Reader<'c>, FeedError> {
-        if context.level() < level::JOURNAL {
-            return Err(FeedError::Off);
-        }
-        Ok(Reader {
+    pub(crate) fn new(context: &'c Context) -> Reader<'c> {
+        Reader {
             context,
             subscription: context.services.feed().subscribe(),
             obstacle: None,
             unverified: Vec::new(),
             start: Id::OLDEST,
-        })
+        }
     }
 
     /// Makes the next [`Reader::page`] fail if this ID is from another copy of the data.

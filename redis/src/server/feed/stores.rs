@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use neokv_encoding::level;
 
 use super::leader::{self, WAIT};
 use crate::peers::rpc::{AdvanceHeads, Body, Call, Heads, PollHeads, Response};
@@ -33,11 +32,10 @@ pub(super) async fn ask(context: &Context, store: u64, request: Body) -> Option<
     // A page may be one long value on a slow disk.
     let limit = if matches!(request, Body::ReadPage(_)) { 30 * WAIT } else { 3 * WAIT };
     let asking = async {
-        match context.level() {
-            ..level::JOURNAL => None,
-            _ if store == context.store.id() => Some(leader::answer(context, request).await),
-            level => Call::new(level, None, request).send(&*context.transport, store).await.ok(),
+        if store == context.store.id() {
+            return Some(leader::answer(context, request).await);
         }
+        Call::new(None, request).send(&*context.transport, store).await.ok()
     };
     tokio::time::timeout(limit, asking).await.ok()?
 }

@@ -141,7 +141,7 @@ async fn collect(
     session: &Session,
     request: &mut Request,
 ) -> Result<Entries, FeedError> {
-    let mut reader = Reader::new(context)?;
+    let mut reader = Reader::new(context);
     reader.start = start_of_tenant(context, session)?;
     let give_up =
         request.deadline.unwrap_or_else(Instant::now) + PATIENCE + reader.status().tick_interval();

@@ -29,7 +29,7 @@ use crate::command::{Args, Command, CommandResult};
 use crate::error::CommandError;
 use crate::evaluate::contention::Claims;
 use crate::keyspace::reply_limit::reply_bytes;
-use crate::peers::rpc::{Head, Kind};
+use crate::peers::rpc::Head;
 use crate::server::Context;
 use crate::server::remote::Origin;
 use crate::server::routing::destination::{Destination, Replica};
@@ -72,7 +72,7 @@ impl Leader<'_> {
                 Either::Left(async move { permitted.await.map(Granted::Permission) })
             }
             Replica::There(leader) => {
-                let head = Head { seed, reply_bytes, ..Head::new(Kind::Read, &descriptor, origin) };
+                let head = Head { seed, reply_bytes, ..Head::new(&descriptor, origin) };
                 let replies = leader.read(&descriptor, head, commands);
                 Either::Right(async move { Ok(Granted::Replies(replies.await?.into_iter())) })
             }

@@ -300,7 +300,6 @@ impl RegionRead {
             max_reply_bytes: context.max_reply_bytes(),
         })
         .reporting(context.evaluator.index_queue())
-        // Other stores must understand a read's cursors, but never repeat its samples.
-        .at_level(context.level().max(neokv_encoding::level::SHORT_RUNS))
+        .at_level(context.level())
     }
 }

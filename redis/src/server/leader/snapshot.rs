@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use neokv_encoding::level;
 use neokv_encoding::region::Epoch;
 use neokv_engine::simulation;
 use neokv_raftstore::Attachments;
@@ -16,7 +15,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Leader;
-use crate::evaluate::{has_script, is_read_only};
+use crate::evaluate::has_script;
 use crate::machine::{LogCommand, RedisMachine};
 use crate::peers::rpc::Reroute;
 use crate::server::Context;
@@ -24,19 +23,10 @@ use crate::server::remote::Origin;
 use crate::server::routing::destination::{Destination, Replica, WriteOutcome};
 use crate::server::spanning::waits;
 
-/// From this format level on, a proxy forwards them as reads.
-const FORWARDED: u32 = level::READ_CONFIRMATION;
-
 /// How long requests are run again because a write in flight may extend a deadline that they saw.
 const SETTLING: Duration = Duration::from_secs(2);
 
 const CRASHED: &str = "ERR internal error in a read-only transaction or script; see the log";
-
-/// Whether a request runs on a snapshot if it goes there.
-#[inline]
-pub(crate) fn is_for_snapshot(context: &Context, to: &Destination, request: &LogCommand) -> bool {
-    is_read_only(request) && (!to.is_elsewhere() || context.level() >= FORWARDED)
-}
 
 impl Leader<'_> {
     /// Runs the first of these requests. The others come back, as after a proposal.

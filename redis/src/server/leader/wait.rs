@@ -13,8 +13,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use neokv_encoding::level;
-
 use super::Leader;
 use super::loads::Loaded;
 use crate::machine::Statement;
@@ -23,20 +21,11 @@ use crate::server::blocking::park;
 use crate::server::remote::Origin;
 use crate::server::routing::destination::{Destination, Replica};
 
-/// From this format level on, a proxy's waiters share one session with each leader.
-const RELAYED: u32 = level::CORRECTIONS;
-
-/// How long a command waits on another store before it asks again, below [`RELAYED`].
-const SHORT_SLICE: Duration = Duration::from_secs(1);
-
 impl Leader<'_> {
     /// The longest time that one attempt waits. `None` if it takes the data, however long it waits.
     pub(crate) fn wait_slice(&self, arrived: u64) -> Option<Duration> {
-        let slice = match self.context.level() >= RELAYED {
-            // Waiters that came together should not all ask again together.
-            true => LONG_SLICE + Duration::from_millis(arrived % (LONG_SLICE.as_secs() * 1000)),
-            false => SHORT_SLICE,
-        };
+        // Waiters that came together should not all ask again together.
+        let slice = LONG_SLICE + Duration::from_millis(arrived % (LONG_SLICE.as_secs() * 1000));
         self.to.is_elsewhere().then_some(slice)
     }
 
@@ -56,12 +45,9 @@ impl Leader<'_> {
             }
             Replica::There(leader) => leader,
         };
-        // Below that level, the leader may run a release that does not support `is_resumed`.
-        let is_relayed = context.level() >= RELAYED;
-        let is_resumed = terms.is_resumed && is_relayed;
         // One that has waited may be out of time, and is still no look.
         let is_look = terms.limit == Some(Duration::ZERO) && (terms.takes || !terms.is_resumed);
-        let terms = WaitTerms { is_resumed, ..*terms };
+        let terms = *terms;
         if is_look {
             // Nothing interrupts a look, because what it takes must not be lost.
             let limit = context.settings.config.write_timeout * if terms.takes { 2 } else { 1 };
@@ -69,14 +55,7 @@ impl Leader<'_> {
         }
         assert!(!terms.takes, "an element would be lost with an interrupted wait");
         let relays = &context.services.relays;
-        let waiting = async {
-            match is_relayed {
-                true => leader.relay(relays, (descriptor, origin), statement, terms).await,
-                false => {
-                    leader.attempt(descriptor, origin, statement, terms, SHORT_SLICE * 3).await
-                }
-            }
-        };
+        let waiting = leader.relay(relays, (descriptor, origin), statement, terms);
         tokio::select! {
             attempt = waiting => attempt,
             interrupt = interrupt => Attempt::Interrupted(interrupt),

@@ -28,8 +28,8 @@ use crate::evaluate::is_read_only;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement};
 use crate::peers::rpc::{
-    self, Body, Format, FormatError, Head, Kind, MOST_BYTES, Outcomes, Park, Query, Refusal,
-    Response, Results, Target, WaitEnd,
+    self, Body, FormatError, Head, MOST_BYTES, Outcomes, Park, Query, Refusal, Response, Results,
+    Target, WaitEnd,
 };
 use crate::server::blocking::attempt::{Attempt, WaitTerms};
 use crate::server::blocking::mailboxes::Mailboxes;
@@ -114,11 +114,11 @@ async fn answer(
 ) -> Result<Bytes, TransportError> {
     let store = context.store.id();
     let rejected = |why: Rejection| TransportError::Refused { store, why: why.to_string() };
-    let (target, request, format) = rpc::receive(body).map_err(|error| rejected(error.into()))?;
+    let (target, request) = rpc::receive(body).map_err(|error| rejected(error.into()))?;
     let response = dispatch(&context, &mailboxes, target, request).await.map_err(rejected)?;
     let response = response.unwrap_or_else(|it| Unencoded::Ready(Response::refused(it)));
     let is_short = response.reply_bytes() <= SHORT;
-    let encode = move || response.encode(format, target.protocol());
+    let encode = move || response.encode(target.protocol());
     if is_short {
         return Ok(encode());
     }
@@ -132,7 +132,11 @@ async fn dispatch(
     target: Target,
     request: Body,
 ) -> Result<Result<Unencoded, Refusal>, Rejection> {
-    let head = target.head(if matches!(request, Body::Read(_)) { Kind::Read } else { Kind::Write });
+    // Its entries would have a level at which the commands mean something else.
+    if context.level() < level::FLOOR {
+        return Ok(Err(Refusal::NotReady));
+    }
+    let head = target.head();
     let response = match request {
         Body::Read(requests) => {
             let (requests, requesters) = requests::decode(requests, head.namespace)?;
@@ -202,15 +206,16 @@ impl Unencoded {
         }
     }
 
-    fn encode(self, format: Format, protocol: Protocol) -> Bytes {
-        format.encode(match self {
+    fn encode(self, protocol: Protocol) -> Bytes {
+        let response = match self {
             Unencoded::Outcomes(outcomes) => Response::Results(Results::new(outcomes, protocol)),
             Unencoded::Attempt(attempt, statement) => {
                 let end = requests::encode_end(&attempt, &statement.args, protocol);
                 Response::WaitEnd(WaitEnd { token: 0, end })
             }
             Unencoded::Ready(response) => response,
-        })
+        };
+        response.into_bytes()
     }
 }
 
@@ -341,10 +346,6 @@ async fn write(
     (arrived, mut requesters): Arrived,
 ) -> Result<Outcomes, Refusal> {
     let (region, count) = (region(context, head.region)?, arrived.len());
-    let is_new = |command: &LogCommand| matches!(command, LogCommand::Transaction(_));
-    if context.level() < level::APPLICATIONS && arrived.iter().any(is_new) {
-        return Err(Refusal::NotReady);
-    }
     let _share = match context.services.tenants().reserve_writes(head.namespace, &arrived) {
         Ok(share) => share,
         Err(error) => return Ok(vec![Some(error.reply()); count]),

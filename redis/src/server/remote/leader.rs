@@ -14,14 +14,14 @@ use futures_util::future::BoxFuture;
 use neokv_encoding::region::Descriptor;
 use neokv_raftstore::Attachments;
 use neokv_raftstore::transport::{Transport, TransportError};
-use neokv_raftstore::{ActiveLevel, Done, Progress, ProposeError, ReadError};
+use neokv_raftstore::{Done, Progress, ProposeError, ReadError};
 use neokv_resp::Reply;
 
 use super::{Origin, requests};
 use crate::command::Args;
 use crate::machine::{LogCommand, Statement};
 use crate::peers::rpc::{
-    Body, Call, FormatError, Forwarded, Head, Kind, Outcomes, Refusal, Requests, Response,
+    Body, Call, FormatError, Forwarded, Head, Outcomes, Refusal, Requests, Response,
 };
 use crate::peers::topology::Topology;
 use crate::server::Context;
@@ -40,7 +40,6 @@ pub struct RemoteLeader {
     pub(crate) store: u64,
     /// The store that asks.
     pub(crate) here: u64,
-    level: ActiveLevel,
     transport: Arc<dyn Transport>,
     pub(crate) topology: Arc<dyn Topology>,
 }
@@ -51,7 +50,6 @@ impl RemoteLeader {
         RemoteLeader {
             store,
             here: context.store.id(),
-            level: context.store.config().level.clone(),
             transport: Arc::clone(&context.transport),
             topology: Arc::clone(&context.topology),
         }
@@ -77,7 +75,7 @@ impl RemoteLeader {
         requesters: &Attachments,
     ) -> BoxFuture<'static, Result<Vec<Reply>, ReadError>> {
         let requests = requests::encode(requests, requesters, origin.namespace);
-        self.ask(region, Head::new(Kind::Read, region, origin), requests)
+        self.ask(region, Head::new(region, origin), requests)
     }
 
     /// Asks whether the Region may be read there now, which is to say that it is served.
@@ -86,7 +84,7 @@ impl RemoteLeader {
         region: &Arc<Descriptor>,
         origin: Origin,
     ) -> BoxFuture<'static, Result<(), ReadError>> {
-        let asking = self.ask(region, Head::new(Kind::Read, region, origin), Requests::default());
+        let asking = self.ask(region, Head::new(region, origin), Requests::default());
         Box::pin(async move { asking.await.map(drop) })
     }
 
@@ -187,7 +185,7 @@ impl RemoteLeader {
         // A request has one namespace. What has another one goes with the next.
         let requests = requests::encode(&commands, requesters, origin.namespace);
         let mut rest = commands.split_off(requests.requests.len());
-        let call = self.call(Head::new(Kind::Write, region, origin), Body::Write(requests));
+        let call = self.call(Head::new(region, origin), Body::Write(requests));
         let answer = self.send(&call);
         let (leader, region) = (self.clone(), Arc::clone(region));
         Box::pin(async move {
@@ -219,7 +217,7 @@ impl RemoteLeader {
         terms: WaitTerms,
         limit: Duration,
     ) -> Attempt<I> {
-        let head = Head::new(Kind::Write, region, origin);
+        let head = Head::new(region, origin);
         let call = self.call(head, Body::Block(requests::encode_block(statement, terms)));
         let asking = async {
             let answer = self.send(&call).await;
@@ -261,7 +259,7 @@ impl RemoteLeader {
     }
 
     pub(crate) fn call(&self, head: Head, request: Body) -> Call {
-        Call::new(self.level.get(), Some(head.target()), request)
+        Call::new(Some(head.target()), request)
     }
 
     /// Sends a request, which is on its way when this returns.
@@ -329,7 +327,7 @@ mod tests {
 
     use super::*;
     use crate::command::table;
-    use crate::peers::rpc::{self, Results};
+    use crate::peers::rpc::Results;
     use crate::testing::{FixedTopology, words};
 
     const ORIGIN: Origin =
@@ -342,21 +340,21 @@ mod tests {
         fn call(
             &self,
             store: u64,
-            message: Message,
+            _: Message,
         ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
             let answer = match store {
                 1 => return Box::pin(std::future::pending()),
                 2 => Response::refused(Refusal::NotLeader(Some(3))),
                 _ => Response::Results(Results::new(vec![Some(Reply::Ok)], Protocol::Resp3)),
             };
-            Box::pin(async move { Ok(rpc::receive(message.body).unwrap().2.encode(answer)) })
+            Box::pin(async move { Ok(answer.into_bytes()) })
         }
     }
 
     /// The way from one store to another. The topology names store 7 as the leader.
     fn way(here: u64, store: u64) -> RemoteLeader {
         let (transport, topology) = (Arc::new(Stores), Arc::new(FixedTopology));
-        RemoteLeader { store, here, level: ActiveLevel::default(), transport, topology }
+        RemoteLeader { store, here, transport, topology }
     }
 
     fn region() -> Arc<Descriptor> {
@@ -370,7 +368,7 @@ mod tests {
     }
 
     async fn get(way: RemoteLeader) -> Result<Vec<Reply>, ReadError> {
-        let head = Head::new(Kind::Read, &region(), ORIGIN);
+        let head = Head::new(&region(), ORIGIN);
         way.read(&region(), head, &[&words("GET a")]).await
     }
 

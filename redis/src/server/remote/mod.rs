@@ -42,7 +42,7 @@ use neokv_resp::Protocol;
 
 pub use self::endpoint::NodeEndpoint;
 pub use self::leader::RemoteLeader;
-use crate::peers::rpc::{Head, Kind, MOST_BYTES};
+use crate::peers::rpc::{Head, MOST_BYTES};
 
 /// What the leader of a Region must know of the client, wherever that leader is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,9 +59,9 @@ pub struct Origin {
 
 impl Head {
     /// For commands that were routed by this descriptor.
-    pub fn new(kind: Kind, region: &Descriptor, origin: Origin) -> Head {
+    pub fn new(region: &Descriptor, origin: Origin) -> Head {
         let Descriptor { id: region, epoch, .. } = *region;
         let Origin { namespace, protocol, .. } = origin;
-        Head { kind, region, epoch, namespace, seed: 0, protocol, reply_bytes: MOST_BYTES }
+        Head { region, epoch, namespace, seed: 0, protocol, reply_bytes: MOST_BYTES }
     }
 }

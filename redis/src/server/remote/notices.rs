@@ -104,8 +104,6 @@ pub(super) fn take(context: &Context, Notices { first, items }: &Notices) -> Opt
             _ => has_effect |= carry_out(context, item.notice()?),
         }
     }
-    // The level is not checked: the sender may have heard of it first, and an earlier release
-    // ignores the answers in a stream.
     let is_counted = context.proxy && first.number != 0;
     let needs_resync = is_counted && !pubsub.remote.write().renew(first.sender);
     Some(Response::Ack(Ack { has_effect, needs_resync }))

@@ -7,16 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use neokv_encoding::level;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_raftstore::transport::{Endpoint, Message, TransportError};
 use neokv_resp::{Protocol, Reply};
 
 use super::{NodeEndpoint, Origin};
-use crate::command::Args;
 use crate::node::{Deployment, Node};
-use crate::peers::rpc::compat::format::Answer;
-use crate::peers::rpc::{Head, Kind, Refusal};
+use crate::peers::rpc::{Body, Call, Forwarded, Head, Outcomes, Refusal, Requests, Response};
 use crate::testing::client::{Client, text, texts};
 use crate::testing::cluster::{Cluster, Wires};
 use crate::testing::stores::settings;
@@ -24,6 +21,20 @@ use crate::testing::{show, words};
 
 /// Of three Regions of equal size, one key for each.
 const KEYS: [&str; 3] = ["key:0", "key:1", "key:3"];
+
+/// The bytes of a call that reads or writes, as `kind` says.
+fn request(kind: fn(Requests) -> Body, head: Head, lines: &[&str]) -> Bytes {
+    let requests = Requests::new(lines.iter().map(|line| Forwarded::Command(words(line))));
+    Call::new(Some(head.target()), kind(requests)).bytes
+}
+
+fn outcomes(answer: Bytes) -> Result<Outcomes, Refusal> {
+    match Response::from_bytes(answer).unwrap() {
+        Response::Results(results) => Ok(results.parse().unwrap()),
+        Response::Refused(refused) => Err(refused.refusal()),
+        other => panic!("{other:?}"),
+    }
+}
 
 /// A text that says that nothing happened.
 fn is_refusal(reply: &str) -> bool {
@@ -110,8 +121,7 @@ async fn a_reply_is_the_same_whichever_node_is_asked() {
         "SET t 1 GET",
         "SET t 1 GET",
     ];
-    for (level, version) in [(5, "2"), (5, "3"), (6, "2"), (6, "3")] {
-        cluster.activate(level);
+    for version in ["2", "3"] {
         let mut replies = Vec::new();
         for client in &mut clients {
             client.call(&format!("HELLO {version}")).await;
@@ -356,11 +366,7 @@ async fn only_the_leader_answers_and_only_what_it_understands() {
         let message = Message::command(1, body);
         cluster.endpoint(node).receive(message).await
     };
-    let words = |line: &str| -> Vec<Bytes> {
-        line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect()
-    };
     let head = Head {
-        kind: Kind::Write,
         region: 1,
         epoch: descriptor.epoch,
         namespace: 0,
@@ -368,42 +374,37 @@ async fn only_the_leader_answers_and_only_what_it_understands() {
         protocol: Protocol::Resp3,
         reply_bytes: 100,
     };
-    let read = Head { kind: Kind::Read, ..head };
-    let answer = async |node: u64, head: Head, line: &str| {
-        Answer::decode(receive(node, head.request(&[&words(line)])).await.unwrap()).unwrap()
+    let answer = async |node: u64, kind: fn(Requests) -> Body, head: Head, line: &str| {
+        outcomes(receive(node, request(kind, head, &[line])).await.unwrap())
     };
-    let ok = |reply| Answer::Done(vec![Some(reply)]);
-    assert_eq!(answer(leader, head, "SET a 1").await, ok(Reply::Ok));
-    assert_eq!(answer(leader, read, "GET a").await, ok(Reply::bulk("1")));
+    let ok = |reply| Ok(vec![Some(reply)]);
+    assert_eq!(answer(leader, Body::Write, head, "SET a 1").await, ok(Reply::Ok));
+    assert_eq!(answer(leader, Body::Read, head, "GET a").await, ok(Reply::bulk("1")));
 
     // The other replica refuses and says who leads; it does not ask for itself.
-    for (head, line) in [(head, "SET a 2"), (read, "GET a")] {
-        let refused = Answer::Refused(Refusal::NotLeader(Some(leader)));
-        assert_eq!(answer(3 - leader, head, line).await, refused, "{line}");
-    }
-    let nowhere = Head { region: 9, ..read };
-    let refused = Answer::Refused(Refusal::NotLeader(None));
-    assert_eq!(answer(leader, nowhere, "GET a").await, refused);
+    let refused = Err(Refusal::NotLeader(Some(leader)));
+    assert_eq!(answer(3 - leader, Body::Write, head, "SET a 2").await, refused);
+    assert_eq!(answer(3 - leader, Body::Read, head, "GET a").await, refused);
+    let nowhere = Head { region: 9, ..head };
+    assert_eq!(answer(leader, Body::Read, nowhere, "GET a").await, Err(Refusal::NotLeader(None)));
     // Another reply has no room.
-    let args = words("GET a");
-    let body = Head { reply_bytes: 150, ..read }.request(&[&args, &args, &args]);
-    let some = Answer::decode(receive(leader, body).await.unwrap()).unwrap();
-    assert_eq!(some, Answer::Done(vec![Some(Reply::bulk("1")); 2]));
-    let mut old = read;
+    let body = request(Body::Read, Head { reply_bytes: 150, ..head }, &["GET a"; 3]);
+    let some = outcomes(receive(leader, body).await.unwrap());
+    assert_eq!(some, Ok(vec![Some(Reply::bulk("1")); 2]));
+    let mut old = head;
     old.epoch.version += 1;
-    assert_eq!(answer(leader, old, "GET a").await, Answer::Refused(Refusal::Changed));
-    old.kind = Kind::Write;
-    assert_eq!(answer(leader, old, "SET a 3").await, Answer::Done(vec![None]));
-    assert_eq!(answer(leader, read, "GET a").await, ok(Reply::bulk("1")));
+    assert_eq!(answer(leader, Body::Read, old, "GET a").await, Err(Refusal::Changed));
+    assert_eq!(answer(leader, Body::Write, old, "SET a 3").await, Ok(vec![None]));
+    assert_eq!(answer(leader, Body::Read, head, "GET a").await, ok(Reply::bulk("1")));
 
     for (body, expected) in [
-        (Bytes::from_static(b"\x07"), "run the same release on all nodes"),
-        (Bytes::from_static(b"\x01GET a"), "malformed head field"),
-        (read.request(&[&words("SET a 1")]), "cannot run the forwarded command \"SET\""),
-        (head.request(&[&words("GET a")]), "cannot run the forwarded command \"GET\""),
-        (head.request(&[&words("SET a")]), "cannot run the forwarded command \"SET\""),
-        (read.request(&[&words("PING")]), "cannot run the forwarded command \"PING\""),
-        (read.request(&[&words("no\"ne")]), "cannot run the forwarded command"),
+        (Bytes::from_static(b"\x01GET a"), "run the same release on all nodes"),
+        (Bytes::from_static(b"\x03GET a"), "malformed protobuf field"),
+        (request(Body::Read, head, &["SET a 1"]), "cannot run the forwarded command \"SET\""),
+        (request(Body::Write, head, &["GET a"]), "cannot run the forwarded command \"GET\""),
+        (request(Body::Write, head, &["SET a"]), "cannot run the forwarded command \"SET\""),
+        (request(Body::Read, head, &["PING"]), "cannot run the forwarded command \"PING\""),
+        (request(Body::Read, head, &["none"]), "cannot run the forwarded command"),
     ] {
         let refused = receive(leader, body).await.unwrap_err();
         let TransportError::Refused { store, why } = refused else { panic!("{refused}") };
@@ -427,47 +428,16 @@ async fn on_a_full_disk_only_what_may_need_more_of_it_is_refused() {
     let origin =
         Origin { namespace: 0, protocol: Protocol::Resp3, is_proxied: true, is_readonly: false };
     let answer = async |lines: &[&str]| {
-        let commands: Vec<Vec<Bytes>> = lines.iter().map(|line| words(line)).collect();
-        let commands: Vec<&Args> = commands.iter().map(Vec::as_slice).collect();
-        let body = Head::new(Kind::Write, &descriptor, origin).request(&commands);
-        let message = Message::command(1, body);
-        Answer::decode(endpoint.receive(message).await.unwrap()).unwrap()
+        let body = request(Body::Write, Head::new(&descriptor, origin), lines);
+        outcomes(endpoint.receive(Message::command(1, body)).await.unwrap())
     };
-    assert_eq!(answer(&["SET a 1"]).await, Answer::Done(vec![Some(Reply::Ok)]));
+    assert_eq!(answer(&["SET a 1"]).await, Ok(vec![Some(Reply::Ok)]));
     context.disk.measured(0);
-    assert_eq!(answer(&["SET a 2", "INCR a"]).await, Answer::Refused(Refusal::NoSpace));
-    let Answer::Done(outcomes) = answer(&["SET a 2", "DEL a", "INCR a", "DEL a"]).await else {
-        panic!("all are refused")
-    };
+    assert_eq!(answer(&["SET a 2", "INCR a"]).await, Err(Refusal::NoSpace));
+    let outcomes = answer(&["SET a 2", "DEL a", "INCR a", "DEL a"]).await.unwrap();
     let replies: Vec<String> = outcomes.iter().flatten().map(show).collect();
     assert!([0, 2].iter().all(|at| replies[*at].starts_with("OOM ")), "{replies:?}");
     assert_eq!([&replies[1], &replies[3]], ["1", "0"]);
     drop((endpoint, context));
     node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn waits_watches_and_subscriptions_outlast_the_change_to_protobuf() {
-    let cluster = Cluster::open_divided(3, Wires::Grpc, true).await;
-    cluster.activate(level::PEER_SCHEMA - 1);
-    // Store 1 leads the keys, and all clients are on others.
-    let mut waiter = cluster.client(2).await;
-    let mut subscriber = cluster.client(2).await;
-    let mut writer = cluster.client(3).await;
-    subscriber.call("SUBSCRIBE c").await;
-    assert_eq!(writer.text("PUBLISH c before").await, "1");
-    assert_eq!(writer.text("WATCH key:0").await, "OK");
-    let writing = async {
-        while !writer.text("CLIENT LIST").await.contains("flags=b") {}
-        cluster.activate(level::PEER_SCHEMA);
-        writer.pipeline(&["MULTI", "RPUSH {key:0}q a", "PUBLISH c after"]).await;
-        writer.ask("EXEC").await
-    };
-    let (popped, written) = tokio::join!(waiter.call("BLPOP {key:0}q 0"), writing);
-    assert_eq!(texts(popped), ["{key:0}q", "a"].map(String::from).into());
-    assert_eq!(written, "[1 1]");
-    for message in ["before", "after"] {
-        assert!(subscriber.receive().await.contains(message));
-    }
-    cluster.stop().await;
 }

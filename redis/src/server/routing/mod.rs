@@ -47,7 +47,7 @@ use self::scope::SlotSet;
 pub use super::driver::RouteWait;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Merge, Role, Scope};
-use crate::command::{Args, Command, Handler, scan};
+use crate::command::{Args, Command, Handler};
 use crate::peers::topology::{RegionInfo, Topology};
 use crate::server::Context;
 
@@ -141,9 +141,9 @@ impl Router {
                 let slot = only.descriptor.slots.start;
                 Ok(Target::One(Place { destination: self.remember(only), slot }))
             }
-            Scope::Slot(_) => {
+            Scope::Slot(slot_of) => {
                 // Without a slot the handler refuses the command, in any Region.
-                let slot = scan::routed_slot(command, args, context.level()).unwrap_or(0);
+                let slot = slot_of(args).unwrap_or(0);
                 let destination =
                     self.find(context, command, slot, access.allows_follower(command))?;
                 Ok(Target::One(Place { destination, slot }))

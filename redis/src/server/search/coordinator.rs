@@ -139,7 +139,7 @@ impl<'a> Attempts<'a> {
     fn may_see_half_a_transaction(&self, plan: &Plan) -> bool {
         matches!(self.request.kind(), Kind::Search | Kind::Aggregate)
             && plan.values().flatten().count() > 1
-            && self.context.services.may_lock_regions()
+            && self.context.services.may_span()
             && self.context.level() >= level::SEARCH_PINS
     }
 
@@ -230,7 +230,7 @@ impl<'a> Attempts<'a> {
             if store == context.store.id() {
                 return part::answer(context, Arc::new(request)).await;
             }
-            let call = Call::new(context.level(), None, Body::SearchPart(request));
+            let call = Call::new(None, Body::SearchPart(request));
             let response = tokio::select! {
                 biased;
                 response = call.send(&*context.transport, store) => response,

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::participant;
 use super::rows::Record;
 use super::waits::slot_of_row;
-use crate::peers::rpc::{Body, Head, Kind, ReadRange, Response, RowPage, StepResult, TakeStep};
+use crate::peers::rpc::{Body, Head, ReadRange, Response, RowPage, StepResult, TakeStep};
 use crate::server::Context;
 use crate::server::driver::{Deadline, Retry};
 use crate::server::leader::Leader;
@@ -207,7 +207,7 @@ impl Participant {
         delay_at(Place::Step).await;
         let Participants { context, origin, .. } = &self.all;
         let descriptor = &self.destination.descriptor;
-        let head = Head { reply_bytes, ..Head::new(Kind::Write, descriptor, *origin) };
+        let head = Head { reply_bytes, ..Head::new(descriptor, *origin) };
         // A step that is sent just before the deadline, or is large, must have time to finish.
         let bytes = step.words.iter().map(|word| word.len() as u64).sum::<u64>();
         let grace = (context.settings.config.write_timeout / 8).max(2 * participant::LOCK_WAIT)
@@ -244,7 +244,7 @@ impl Participant {
     pub(super) async fn ask_and_wait(&self, body: Body, reply_bytes: u64) -> Outcome<Response> {
         let Participants { context, origin, .. } = &self.all;
         let leader = self.leader();
-        let head = Head { reply_bytes, ..Head::new(Kind::Read, leader.descriptor(), *origin) };
+        let head = Head { reply_bytes, ..Head::new(leader.descriptor(), *origin) };
         Err(match leader.ask(head, body).await {
             Ok(Response::Ack(ack)) if !ack.has_effect => Failure::Conflict,
             Ok(Response::Error(it)) => Failure::Error(Reply::error(it.text)),

@@ -10,7 +10,6 @@ use neokv_commands::command::spanning::Step;
 use neokv_commands::command::table;
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::Head as JournalHead;
-use neokv_encoding::level;
 use neokv_encoding::spanning::{TransactionId, region_lock_namespace};
 use neokv_engine::read_pool::Purpose;
 use neokv_engine::reserve::Shortage;
@@ -195,8 +194,7 @@ impl Local<'_> {
     /// The request for a step. Those that end a transaction skip the checks.
     fn admit(&self, step: &Step, args: Vec<Bytes>) -> Outcome<LogCommand> {
         let Local { context, region, head } = self;
-        let found = table::find(&args).ok().filter(|_| context.level() >= level::SPANNING);
-        let (_, command) = found.ok_or(Failure::Refused(Refusal::NotReady))?;
+        let (_, command) = table::find(&args).map_err(|_| Failure::Refused(Refusal::NotReady))?;
         let request = LogCommand::Client { namespace: head.namespace, command, args };
         if is_for_client(step) {
             Leader::local(context, region, head.epoch).admit(&request).map_err(Failure::Command)?;

@@ -109,9 +109,7 @@ async fn is_running(context: &Context, id: TransactionId) -> bool {
     if id.coordinator == context.store.id() {
         return context.evaluator.contention.running.lock().contains(&id);
     }
-    // Whatever this store has heard, a lock shows that the level is active.
-    let call =
-        Call::new(neokv_encoding::level::SPANNING, None, Body::IsRunning(id.encode().into()));
+    let call = Call::new(None, Body::IsRunning(id.encode().into()));
     let answer = timeout(GRACE, call.send(&*context.transport, id.coordinator)).await;
     matches!(answer, Ok(Ok(response)) if response.has_effect())
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, decode_metadata_prefix, prefix_end};
-use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::spanning::{
     TransactionId, lock_bounds, lock_key, locked_key, region_lock_namespace, region_lock_prefix,
@@ -127,12 +126,10 @@ async fn has_large_holder(context: &Context, key: &[u8]) -> bool {
     let Some(id) = holder(context, key) else { return false };
     let is_large = if id.coordinator == context.store.id() {
         context.evaluator.contention.large.lock().contains(&id)
-    } else if context.level() >= level::REGION_LOCKS {
-        let call = Call::new(context.level(), None, Body::IsLarge(id.encode().into()));
+    } else {
+        let call = Call::new(None, Body::IsLarge(id.encode().into()));
         let answer = timeout(ANSWER_WAIT, call.send(&*context.transport, id.coordinator)).await;
         matches!(answer, Ok(Ok(response)) if response.has_effect())
-    } else {
-        false
     };
     is_large || holder(context, key).is_none()
 }

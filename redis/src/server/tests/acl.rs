@@ -186,7 +186,6 @@ impl Keeper for Shared {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_checks_a_script_by_the_rules_that_the_proxy_has() {
     let (cluster, dir) = (proxies(&[1]).await, tempfile::tempdir().unwrap());
-    cluster.activate_recent();
     // The leader never hears of the user.
     cluster.context(2).open_catalog(catalog::CatalogFile(dir.path().into()), None);
     let mut root = cluster.client(2).await;
@@ -275,7 +274,6 @@ async fn a_command_that_a_pause_has_held_back_is_checked_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_does_not_read_cannot_outlast_a_change() {
     let (cluster, dir) = (proxies(&[1]).await, tempfile::tempdir().unwrap());
-    cluster.activate_recent();
     cluster.context(2).open_catalog(catalog::CatalogFile(dir.path().into()), None);
     let mut root = cluster.client(2).await;
     root.check(&[("SETRANGE big 11999999 x", "12000000")]).await;

@@ -128,7 +128,6 @@ async fn a_read_from_the_end_of_a_stream_gets_the_next_entry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_of_another_type_does_not_end_a_wait_that_has_begun() {
     let cluster = proxies(&[1, 2]).await;
-    cluster.activate_recent();
     let mut waiters = Vec::new();
     for node in 1..=3 {
         for (line, expected) in [

@@ -163,7 +163,6 @@ async fn cursors_become_short_when_every_store_knows_that_form() {
             assert!(cursor.len() > 14, "{cursor}");
             begun.push((node, cursor, page));
         }
-        cluster.activate_recent();
         let mut found = Vec::new();
         for (node, mut cursor, mut page) in begun {
             found.append(&mut page);
@@ -210,7 +209,7 @@ impl Endpoint for HeldWrite {
         let release = Arc::clone(&self.release);
         Box::pin(async move {
             release.notified().await;
-            Ok(rpc::receive(message.body).unwrap().2.encode(Response::refused(Refusal::NotReady)))
+            Ok(Response::refused(Refusal::NotReady).into_bytes())
         })
     }
 

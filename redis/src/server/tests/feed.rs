@@ -4,7 +4,6 @@ use neokv_encoding::audit::{Actor, Record};
 use neokv_encoding::catalog::{Catalog, REMOVAL_MARGIN_MS};
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::{Id, record_bounds};
-use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Direction, Durability, KeyRange, Read};
 use neokv_resp::client::Value;
@@ -221,12 +220,9 @@ async fn a_reuse_that_left_only_an_audit_record_hides_the_earlier_tenant() {
 #[tokio::test(flavor = "multi_thread")]
 async fn any_store_serves_all_regions_and_names_the_one_that_stalls_the_feed() {
     let mut cluster = Cluster::open_with(3, Wires::Grpc, false, ON).await;
-    cluster.activate(level::JOURNAL - 1);
     cluster.create(1, SlotRange { start: 0, end: 8000 }, &[1]).await;
     cluster.create(2, SlotRange { start: 8000, end: 16384 }, &[2]).await;
     let mut left = cluster.client(1).await;
-    assert!(left.ask("CONFIG SET journal-retention 1h").await.contains("needs format level 6"));
-    cluster.activate(level::JOURNAL);
     until(&mut left, FROM_START, |reply| reply == "nil").await;
     left.check(&[("SET b before", "OK")]).await;
     let mut consumer = Consumer::new(cluster.port(3), "$").await;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use neokv_encoding::family::Family;
-use neokv_encoding::level;
 use neokv_engine::{Direction, KeyRange, Read};
 use neokv_raftstore::SplitPlan;
 
@@ -58,7 +57,6 @@ async fn times_survive_a_split_and_a_failover_and_every_replica_is_purged() {
     let cluster = proxies(&[1, 2, 3]).await;
     let mut client = cluster.client(2).await;
     assert!(client.ask("HSETEX a FIELDS 1 f v").await.contains("format level 5"));
-    cluster.activate(level::FIELD_EXPIRY);
     // Their slots are 15495 and 3300.
     for key in ["a", "b"] {
         client.check(&[(&format!("HSETEX {key} PXAT {LATE} FIELDS 2 f v g w"), "1")]).await;

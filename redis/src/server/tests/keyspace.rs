@@ -3,13 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use neokv_commands::command::spanning::Step;
-use neokv_encoding::level;
 use neokv_encoding::spanning::region_lock;
 
 use super::contention::{hold, once, waits};
 use super::locks::{cluster, stop};
 use super::setups::{standalone, until};
-use crate::peers::rpc::{Body, EndWatch, Kind, PinRows, ReadPinned, Records, Response, Target};
+use crate::peers::rpc::{Body, EndWatch, PinRows, ReadPinned, Records, Response, Target};
 use crate::server::spanning::participant::answer;
 use crate::testing::client::Client;
 
@@ -67,7 +66,6 @@ async fn a_moving_element_is_seen_once_and_survives_no_flush() {
 #[tokio::test(flavor = "multi_thread")]
 async fn flushes_on_several_stores_take_turns_and_abort_what_takes_long() {
     let cluster = cluster(&["--write-timeout=60s"]).await;
-    cluster.activate(level::REGION_LOCKS);
     let slow = hold(&cluster, 1).await;
     let flush = async |node| cluster.client(node).await.check(&[("FLUSHALL", "OK"); 5]).await;
     tokio::join!(flush(1), flush(2), flush(3));
@@ -79,7 +77,6 @@ async fn flushes_on_several_stores_take_turns_and_abort_what_takes_long() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_lock_holds_up_every_key_until_it_is_swept() {
     let cluster = cluster(&["--write-timeout=60s"]).await;
-    cluster.activate(level::REGION_LOCKS);
     let (mut waiter, mut other) = (cluster.client(3).await, cluster.client(3).await);
     waiter.send("BLPOP {key:3}q 0").await;
     until(&mut other, "INFO clients", |info| info.contains("blocked_clients:1")).await;
@@ -102,11 +99,10 @@ async fn a_region_lock_holds_up_every_key_until_it_is_swept() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pin_keeps_its_keys_and_notices_any_write_to_its_database() {
     let cluster = cluster(&["--write-timeout=60s"]).await;
-    cluster.activate(level::REGION_LOCKS);
     let (mut client, version) =
         (cluster.client(1).await, cluster.region(3, 3).descriptor().epoch.version);
     let target = Target { region: 3, version, reply_bytes: 1000, ..Target::default() };
-    let ask = async |body| answer(cluster.context(3), target.head(Kind::Read), body).await.ok();
+    let ask = async |body| answer(cluster.context(3), target.head(), body).await.ok();
     client.check(&[("SET key:3 1", "OK")]).await;
     let Some(Response::Records(Records { watch, .. })) =
         ask(Body::PinRows(PinRows::default())).await
@@ -135,7 +131,6 @@ async fn a_pin_keeps_its_keys_and_notices_any_write_to_its_database() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_passes_a_transaction_in_another_database() {
     let cluster = cluster(&[]).await;
-    cluster.activate(level::REGION_LOCKS);
     let (mut client, holder) = (cluster.client(1).await, hold(&cluster, 1).await);
     client.check(&[("SELECT 1", "OK"), ("SET key:1 1", "OK"), ("KEYS *", "[key:1]")]).await;
     holder.lose_coordinator();
@@ -157,7 +152,6 @@ async fn keys_takes_no_lock_in_a_quiet_namespace() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_waits_as_long_as_a_large_transaction_runs() {
     let cluster = cluster(&[]).await;
-    cluster.activate(level::REGION_LOCKS);
     let (mut client, mut other) = (cluster.client(1).await, cluster.client(1).await);
     let fill = "EVAL \"for i = 1, 200 do redis.call('rpush', KEYS[1], string.rep('x', 1e4)) end\"";
     client.check(&[(&format!("{fill} 1 key:0"), "nil"), ("SET key:1 old", "OK")]).await;

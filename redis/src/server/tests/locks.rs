@@ -4,15 +4,15 @@ use bytes::Bytes;
 use neokv_commands::command::spanning::{Journaled, Step};
 use neokv_commands::keyspace::journal;
 use neokv_encoding::family::Family;
+use neokv_encoding::hlc;
 use neokv_encoding::journal::Head;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::slot_of;
 use neokv_encoding::spanning::{Change, TransactionId, Writes};
-use neokv_encoding::{hlc, level};
 use neokv_engine::reserve::Shortage;
 
 use super::setups::{DEADLINE, divided, standalone, until};
-use crate::peers::rpc::{Body, Kind, Response, TakeStep, Target};
+use crate::peers::rpc::{Body, Response, TakeStep, Target};
 use crate::server::connection::closing::SHORTEST_TIMEOUT;
 use crate::server::spanning::participant::answer;
 use crate::testing::client::Client;
@@ -20,7 +20,6 @@ use crate::testing::cluster::Cluster;
 
 pub(super) async fn cluster(options: &[&str]) -> Cluster {
     let cluster = divided(true, options).await;
-    cluster.activate(level::SPANNING);
     cluster
 }
 
@@ -65,7 +64,7 @@ impl Stalled<'_> {
 
     pub(super) async fn take(&self, node: u64, step: Step) -> bool {
         let version = self.0.region(node, node).descriptor().epoch.version;
-        let head = Target { region: node, version, ..Target::default() }.head(Kind::Write);
+        let head = Target { region: node, version, ..Target::default() }.head();
         let call = TakeStep { words: step.words(self.1), ..TakeStep::default() };
         match answer(self.0.context(node), head, Body::TakeStep(call)).await {
             Ok(Response::StepResult(result)) => result.clock.is_some(),

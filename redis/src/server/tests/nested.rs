@@ -38,8 +38,8 @@ async fn later_commands_of_a_transaction_see_its_flush() {
 }
 
 #[tokio::test]
-async fn with_several_regions_and_no_region_locks_a_flush_discards_its_transaction() {
-    let (node, port, _dir) = super::setups::standalone(2, &["--format-level=7"]).await;
+async fn in_cluster_mode_with_several_regions_a_flush_discards_its_transaction() {
+    let (node, port, _dir) = super::setups::standalone(2, &["--cluster-mode"]).await;
     let mut client = Client::connect(port).await;
     let refusal = "ERR 'flushdb' inside a transaction needs a keyspace of one Region";
     client.check(&[("SET a 1", "OK"), ("MULTI", "OK"), ("FLUSHDB", refusal)]).await;

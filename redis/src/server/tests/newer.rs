@@ -1,7 +1,5 @@
 //! What clients send to Redis 7.2 and later, over sockets.
 
-use neokv_encoding::level;
-
 use super::setups::{proxies, standalone, until};
 use crate::testing::client::Client;
 
@@ -11,7 +9,6 @@ async fn both_ways(test: impl AsyncFn(u16)) {
     test(port).await;
     node.stop().await;
     let cluster = proxies(&[1]).await;
-    cluster.activate(level::MAX);
     test(cluster.port(2)).await;
     cluster.stop().await;
 }

@@ -20,7 +20,6 @@ const SCRIPT: &str = r#"EVAL "return redis.call('publish', 'c', ARGV[1])" 1 k"#;
 /// Three proxies at format level 5. Store 1 leads.
 async fn one_server() -> Cluster {
     let cluster = proxies(&[1]).await;
-    cluster.activate_recent();
     cluster
 }
 
@@ -135,7 +134,6 @@ async fn pubsub_covers_all_stores() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_proxies_or_level_5_each_node_answers_for_itself() {
     let redirecting = divided(false, &[]).await;
-    redirecting.activate_recent();
     for (cluster, is_proxy) in [(redirecting, false), (proxies(&[1]).await, true)] {
         let mut listener = after(&cluster, 2, "SUBSCRIBE c").await;
         // Store 2 sends two batches, and could send its counts between them.
@@ -150,7 +148,6 @@ async fn without_proxies_or_level_5_each_node_answers_for_itself() {
         assert_eq!(client.ask("CLIENT LIST").await.lines().count(), 2);
         if is_proxy {
             // Subscriptions from before the level was raised count too.
-            cluster.activate_recent();
             until(&mut client, "PUBSUB NUMSUB c", |reply| reply == "[c 1]").await;
         }
         cluster.stop().await;

@@ -102,7 +102,6 @@ async fn transact(client: &mut Client, lines: &[&str]) -> String {
 async fn the_messages_of_a_transaction_keep_its_order() {
     let (node, port, _dir) = standalone(1, &[]).await;
     let cluster = proxies(&[1]).await;
-    cluster.activate_recent();
     let channel = "__keyevent@0__:set";
     for port in [port, cluster.port(2)] {
         let (mut listener, mut client) = (subscriber(port, "c").await, Client::connect(port).await);
@@ -127,22 +126,9 @@ async fn the_messages_of_a_transaction_keep_its_order() {
     node.stop().await;
 }
 
-/// A leader of an earlier release would refuse the PUBLISH.
-#[tokio::test(flavor = "multi_thread")]
-async fn at_format_level_4_the_connection_publishes_after_the_leader() {
-    let (node, port, _dir) = standalone(1, &["--format-level", "4"]).await;
-    let (mut listener, mut client) = (subscriber(port, "c").await, Client::connect(port).await);
-    let lines = ["PUBLISH c 1", r#"EVAL "redis.call('publish', 'c', 2)" 0"#];
-    assert_eq!(transact(&mut client, &lines).await, "[1 nil]");
-    assert_eq!(listener.receive().await, "[message c 2]");
-    assert_eq!(listener.receive().await, "[message c 1]");
-    node.stop().await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_channel_does_not_route_its_transaction() {
     let cluster = divided(true, &[]).await;
-    cluster.activate_recent();
     let lines = ["SPUBLISH key:0 m", "EVAL \"return redis.call('incr', KEYS[1])\" 1 key:1"];
     assert_eq!(transact(&mut cluster.client(1).await, &lines).await, "[0 1]");
     cluster.stop().await;

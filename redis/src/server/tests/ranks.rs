@@ -3,7 +3,6 @@
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Read, ReadBudget};
 use neokv_raftstore::Store;
@@ -74,7 +73,6 @@ async fn reads_scripts_and_transactions_ask_for_an_index_from_its_level_on() {
     client
         .check(&[("SET other 1", "OK"), ("ZBUILDINDEX read 4 4 9", "ERR unknown command…")])
         .await;
-    cluster.activate(level::RANK_INDEX);
     watcher.check(&[("WATCH read", "OK")]).await;
     client
         .check(&[
@@ -100,7 +98,6 @@ async fn reads_scripts_and_transactions_ask_for_an_index_from_its_level_on() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_has_the_leader_build_and_the_next_leader_maintains_the_index() {
     let cluster = Cluster::open(3, Wires::Local, false).await;
-    cluster.activate(level::RANK_INDEX);
     cluster.create(1, SlotRange::ALL, &[1, 2, 3]).await;
     lead(&cluster, 1, 1).await;
     // More than one step.

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::future::pending;
 use std::time::Duration;
 
-use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 
 use super::setups::{proxies, until};
@@ -50,7 +49,6 @@ async fn woken(client: &mut Client) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_that_leaves_a_proxy_leaves_the_leaders_queue() {
     let cluster = proxies(&[1]).await;
-    cluster.activate(level::MAX);
     let first = worker(&cluster, 2, "BLPOP q 0", 1).await;
     let mut second = worker(&cluster, 2, "BLPOP q 0", 2).await;
     let last = parked(&cluster, 2).await.pop_last();
@@ -65,9 +63,8 @@ async fn a_waiter_that_leaves_a_proxy_leaves_the_leaders_queue() {
 /// The leader does not know yet that the first waiter has gone.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wake_up_that_is_not_used_is_passed_on() {
-    for (level, node) in [(level::APPLICATIONS, 1), (level::MAX, 1), (level::MAX, 3)] {
+    for node in [1, 3] {
         let cluster = proxies(&[1]).await;
-        cluster.activate(level);
         let first = worker(&cluster, 2, "BLPOP q 0", 1).await;
         let mut second = worker(&cluster, node, "BLPOP q 0", 2).await;
         cluster.network.cut(1, 2);
@@ -82,7 +79,6 @@ async fn a_wake_up_that_is_not_used_is_passed_on() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_does_not_time_out_beside_an_unused_element() {
     let cluster = proxies(&[1]).await;
-    cluster.activate(level::MAX);
     let region = cluster.region(1, 1);
     let pass_over = async |node: u64| {
         let (command, args) = (table::lookup(b"blpop").unwrap(), ["blpop", "q", "0"]);
@@ -109,7 +105,6 @@ async fn a_waiter_does_not_time_out_beside_an_unused_element() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_outlasts_its_session_and_follows_the_leader() {
     let cluster = proxies(&[1, 3]).await;
-    cluster.activate(level::MAX);
     let mut client = worker(&cluster, 2, "XREAD BLOCK 0 STREAMS s $", 1).await;
     cluster.network.cut(1, 2);
     parked(&cluster, 0).await;
@@ -129,7 +124,6 @@ async fn idle_waiters_take_no_calls_from_writes_and_cost_the_leader_nothing() {
     const WAITERS: usize = 5000;
     let _raised = OpenFiles::raise();
     let cluster = Cluster::open(2, Wires::Grpc, true).await;
-    cluster.activate(level::MAX);
     cluster.create(1, SlotRange::ALL, &[1]).await;
     let mut workers = Vec::new();
     for number in 0..WAITERS {

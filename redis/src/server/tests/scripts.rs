@@ -93,8 +93,8 @@ async fn namespaces_share_no_scripts_keys_or_channels() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_without_keys_runs_in_the_region_of_its_first_key() {
-    let (node, port, _dir) = standalone(3, &["--format-level=6"]).await;
-    let cluster = divided(true, &[]).await;
+    let (node, port, _dir) = standalone(3, &["--cluster-mode"]).await;
+    let cluster = divided(true, &["--cluster-mode=yes"]).await;
     for port in [port, cluster.port(1)] {
         let mut client = Client::connect(port).await;
         for key in ["key:0", "key:1", "key:3"] {
@@ -103,7 +103,7 @@ async fn a_script_without_keys_runs_in_the_region_of_its_first_key() {
             assert_eq!(client.ask(&format!("GET {key}")).await, "1", "{key}");
         }
         let two = r#"EVAL "redis.call('get', 'key:1') redis.call('incr', 'key:3')" 0"#;
-        let refusal = "ERR Script attempted to access a non local key…";
+        let refusal = "ERR Script attempted to access keys that do not hash…";
         client.check(&[(two, refusal), ("GET key:3", "1")]).await;
         // An error that reads like a reroute does not make the script run again.
         let line = "TRYAGAIN the script was not executed; it needs the Region of slot 7";

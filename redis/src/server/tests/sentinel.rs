@@ -11,7 +11,6 @@ const ADDRESS: &str = "SENTINEL get-master-addr-by-name mymaster";
 #[tokio::test(flavor = "multi_thread")]
 async fn every_store_names_the_leader_and_announces_the_next() {
     let cluster = Cluster::open(3, Wires::Local, true).await;
-    cluster.activate(neokv_encoding::level::APPLICATIONS);
     let mut client = cluster.client(3).await;
     assert_eq!(client.ask(ADDRESS).await, "nil");
     assert!(client.ask("SENTINEL masters").await.contains("master,s_down,o_down"));

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 use tempfile::TempDir;
 
@@ -26,7 +25,6 @@ pub(super) async fn standalone(regions: u16, options: &[&str]) -> (Node, u16, Te
 /// Three proxies and one Region with replicas on these stores. Store 1 leads.
 pub(super) async fn proxies(replicas: &[u64]) -> Cluster {
     let cluster = Cluster::open(3, Wires::Local, true).await;
-    cluster.activate(level::APPLICATIONS);
     cluster.create(1, SlotRange::ALL, replicas).await;
     cluster.hand_over(1, 1).await;
     cluster
@@ -34,9 +32,7 @@ pub(super) async fn proxies(replicas: &[u64]) -> Cluster {
 
 /// Three nodes that lead one Region each: those of `key:0`, `key:1` and `key:3`.
 pub(super) async fn divided(proxy: bool, options: &[&str]) -> Cluster {
-    let cluster = Cluster::open_with(3, Wires::Local, proxy, options).await;
-    cluster.activate(level::APPLICATIONS);
-    cluster.divide().await
+    Cluster::open_with(3, Wires::Local, proxy, options).await.divide().await
 }
 
 /// Runs a test with the port of a standalone node, and with that of a proxy without replicas.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 
 use super::limited;
@@ -19,7 +18,6 @@ const UNTIL_GO: &str = "repeat for i = 1, 2e5 do end until redis.call('publish',
 /// Three stores with a replica each. Store 1 leads.
 async fn replicated(proxy: bool, options: &[&str]) -> Cluster {
     let cluster = Cluster::open_with(3, Wires::Local, proxy, options).await;
-    cluster.activate(level::MAX);
     cluster.create(1, SlotRange::ALL, &[1, 2, 3]).await;
     cluster.hand_over(1, 1).await;
     cluster

@@ -4,10 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use neokv_encoding::key::UserKey;
-use neokv_encoding::level;
 
 use super::setups::{DEADLINE, divided, standalone};
-use crate::peers::rpc::{Body, EndWatch, Kind, ReadRecords, Response, Target};
+use crate::peers::rpc::{Body, EndWatch, ReadRecords, Response, Target};
 use crate::server::spanning::participant::answer;
 use crate::testing::client::Client;
 use crate::testing::cluster::Cluster;
@@ -15,7 +14,6 @@ use crate::testing::stores::TwoStores;
 
 async fn cluster() -> Cluster {
     let cluster = divided(true, &[]).await;
-    cluster.activate(level::SPANNING);
     cluster
 }
 
@@ -54,20 +52,17 @@ async fn commands_transactions_and_scripts_read_any_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_mode_earlier_levels_and_stores_that_redirect_refuse() {
-    for option in ["--cluster-mode=yes", "--format-level=6"] {
-        let (node, port, _dir) = standalone(3, &[option]).await;
-        let lines = [
-            "MGET key:0 key:1",
-            "DEL key:0 key:1",
-            "EVAL_RO return 2 key:0 key:1",
-            "BLPOP key:0 key:1 0",
-        ];
-        Client::connect(port).await.check(&lines.map(|line| (line, "CROSSSLOT …"))).await;
-        node.stop().await;
-    }
+async fn cluster_mode_and_stores_that_redirect_refuse() {
+    let (node, port, _dir) = standalone(3, &["--cluster-mode=yes"]).await;
+    let lines = [
+        "MGET key:0 key:1",
+        "DEL key:0 key:1",
+        "EVAL_RO return 2 key:0 key:1",
+        "BLPOP key:0 key:1 0",
+    ];
+    Client::connect(port).await.check(&lines.map(|line| (line, "CROSSSLOT …"))).await;
+    node.stop().await;
     let cluster = divided(false, &[]).await;
-    cluster.activate(level::SPANNING);
     cluster.client(1).await.check(&[("MGET key:0 key:1", "CROSSSLOT …")]).await;
     cluster.stop().await;
 }
@@ -78,7 +73,7 @@ async fn a_leader_validates_only_with_its_quorum_and_at_the_time_of_the_read() {
     let context = stores.node.context();
     let region = context.store.region(1).unwrap();
     let version = region.descriptor().epoch.version;
-    let head = Target { region: 1, version, ..Target::default() }.head(Kind::Read);
+    let head = Target { region: 1, version, ..Target::default() }.head();
     let watch = async || {
         let keys = vec![UserKey::new(0, "key:0".into()).metadata().into()];
         let opened = answer(

@@ -176,7 +176,6 @@ async fn beyond_its_quota_a_client_can_only_connect_find_its_way_and_leave() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenants_messages_do_not_disconnect_the_subscriber_of_another() {
     let cluster = Cluster::open_with(3, Wires::Local, true, &["--memory=128MiB"]).await;
-    cluster.activate_recent();
     cluster.create(1, SlotRange::ALL, &[1]).await;
     teach(&cluster, &limited(0, 1000));
     let mut listener = subscriber(cluster.port(2), BLOG).await;

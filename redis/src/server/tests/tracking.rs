@@ -15,7 +15,6 @@ async fn both_ways(test: impl AsyncFn(u16)) {
     test(port).await;
     node.stop().await;
     let cluster = proxies(&[1]).await;
-    cluster.activate_recent();
     test(cluster.port(2)).await;
     cluster.stop().await;
 }

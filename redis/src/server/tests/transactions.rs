@@ -124,21 +124,6 @@ async fn select_inside_a_transaction_applies_to_what_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn below_its_format_level_a_transaction_is_refused_as_a_whole() {
-    let (node, port, _dir) = standalone(1, &["--format-level", "3"]).await;
-    let lines = [
-        ("WATCH n", "ERR transactions need format level 4…"),
-        ("MULTI", "ERR transactions need format level 4…"),
-        ("INCR n", "ERR command not executed…"),
-        ("EXEC", "EXECABORT …"),
-        ("CONFIG SET notify-keyspace-events KEA", "ERR CONFIG SET failed…"),
-        ("INCR n", "1"),
-    ];
-    Client::connect(port).await.check(&lines).await;
-    node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_ends_at_its_region() {
     let cluster = divided(true, &[]).await;
     let mut client = cluster.client(1).await;

@@ -82,19 +82,8 @@ pub(super) fn read(context: &Context, request: &ReadKeys) -> Result<Vec<Bytes>, 
     Ok(replies)
 }
 
-pub(super) fn check_fence(context: &Context) -> Result<(), Failure> {
-    if context.level() < fence::LEVEL {
-        return Err(format!("this store has not reached format level {}", fence::LEVEL).into());
-    }
-    Ok(())
-}
-
 pub(super) async fn set_fence(context: &Context, request: SetFence) -> Result<(), Failure> {
     let SetFence { namespace, is_on } = request;
-    // Lifting needs no format level.
-    if is_on {
-        check_fence(context)?;
-    }
     let changed = catalog::changing(context, Until::Binding, move |catalog| {
         if fence::is_set(catalog, namespace) == is_on {
             return Ok(None);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_encoding::DecodeError;
 use neokv_encoding::journal::feed::FeedError;
 use neokv_encoding::journal::{Id, Page, Position};
 use neokv_encoding::tools::{FeedNow, FeedReply, ReadFeed};
-use neokv_encoding::{DecodeError, level};
 use prost::Message;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -34,7 +34,7 @@ pub(super) fn read(context: &Context, request: &ReadFeed) -> Result<Vec<u8>, Dec
 }
 
 async fn next_page(context: &Context, mut cursor: Id, seen: &[Id], wait: Duration) -> Outcome {
-    let mut reader = Reader::new(context)?;
+    let mut reader = Reader::new(context);
     seen.iter().chain([&cursor]).for_each(|id| reader.require(*id));
     let began = Instant::now();
     let page = loop {
@@ -56,7 +56,7 @@ async fn next_page(context: &Context, mut cursor: Id, seen: &[Id], wait: Duratio
 
 pub(super) async fn now(context: &Context, request: FeedNow) -> Outcome {
     let FeedNow { follows_time, is_anchored } = request;
-    let mut reader = Reader::new(context)?;
+    let mut reader = Reader::new(context);
     let now = timeout(PATIENCE, reader.now(follows_time)).await.map_err(|_| reader.stalled())??;
     Ok((if is_anchored { now.anchored } else { now.cursor }, Bytes::new()))
 }
@@ -66,7 +66,7 @@ pub(super) async fn oldest(context: &Context) -> Outcome {
     let status = survey(context, Survey::Quick).await;
     match status.frontier {
         Some(frontier) => Ok((frontier.id(frontier.horizon), Bytes::new())),
-        None if status.is_off() || context.level() < level::JOURNAL => Err(FeedError::Off),
+        None if status.is_off() => Err(FeedError::Off),
         None => Err(FeedError::Stalled(status.obstacle())),
     }
 }

@@ -18,6 +18,7 @@ mod offline;
 mod replayer;
 mod restore;
 
+use neokv_encoding::level;
 use neokv_encoding::tools::{Question, ToolRequest};
 use prost::Message;
 
@@ -28,6 +29,9 @@ use crate::server::Context;
 
 /// Carries out a tool's request, and returns the encoded response. It blocks meanwhile.
 pub(super) fn answer(context: &Context, question: Question) -> Result<Vec<u8>, Failure> {
+    if context.level() < level::FLOOR {
+        return Err(format!("this store has not reached format level {}", level::FLOOR).into());
+    }
     let runtime = context.store.runtime();
     match ToolRequest::try_from(question)? {
         ToolRequest::RecordBackup(ms) => {
@@ -47,7 +51,7 @@ pub(super) fn answer(context: &Context, question: Question) -> Result<Vec<u8>, F
 
         // A cut-over reads its failures from the response.
         ToolRequest::ReadKeys(it) => Ok(cutover::reply(cutover::read(context, &it))),
-        ToolRequest::CheckFence(()) => Ok(cutover::reply(cutover::check_fence(context).map(empty))),
+        ToolRequest::CheckFence(()) => Ok(cutover::reply(Ok(empty(())))),
         ToolRequest::SetFence(it) => {
             Ok(cutover::reply(runtime.block_on(cutover::set_fence(context, it)).map(empty)))
         }

@@ -13,7 +13,6 @@ use neokv_encoding::catalog::Catalog;
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::Page;
 use neokv_encoding::key::{self, RegionKind};
-use neokv_encoding::level;
 use neokv_encoding::proto::RestoreRows;
 use neokv_encoding::region::{Applied, Descriptor, Epoch};
 use neokv_encoding::tools::{
@@ -42,8 +41,6 @@ pub(super) fn check_databases(context: &Context) -> Result<(), Failure> {
 fn check_restoring(context: &Context, backup: &str) -> Result<(), Failure> {
     if backup.is_empty() || backup != context.schema.restoring() {
         return Err(format!("this store is not restoring backup {backup:?}").into());
-    } else if context.store.config().level.get() < level::RESTORE {
-        return Err(format!("this store has not reached format level {}", level::RESTORE).into());
     }
     Ok(context.disk.check().map_err(|error| error.to_string())?)
 }
@@ -72,8 +69,6 @@ fn with_replayer(
         (context.store.runtime(), &*region.descriptor());
     if !owned.contains(slots.start) || owned.end < slots.end {
         return Err(moved().into());
-    } else if context.level() < level::JOURNAL {
-        return Err(format!("this store has not reached format level {}", level::JOURNAL).into());
     }
     let execute = &mut |writes: Vec<Statement>| {
         // The positions that were just read are missing if the next phase has deleted them.

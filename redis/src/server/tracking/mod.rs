@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use neokv_encoding::level;
 use neokv_resp::{Protocol, Reply};
 
 use super::Context;
@@ -31,9 +30,6 @@ use crate::error::CommandError;
 use crate::session::Session;
 use crate::session::queue::Queued;
 use crate::session::tracking::{Mode, Target, Tracker};
-
-/// From this format level on, all stores understand reports, polls and relays.
-const LEVEL: u32 = level::CORRECTIONS;
 
 /// How long CLIENT TRACKING ON waits for the feeds. If they start later, they invalidate all.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
@@ -52,12 +48,6 @@ pub(crate) async fn switch(
         session.tracker = None;
         return Ok(Reply::Ok);
     };
-    if context.level() < LEVEL {
-        return Err(CommandError::custom(format!(
-            "ERR client-side caching needs format level {LEVEL}; finish the upgrade with neoctl \
-             meta level"
-        )));
-    }
     let (tracking, client) = (context.services.tracking(), &session.client);
     let local = options.redirect.map_or(Some(Arc::clone(client)), |id| context.clients.get(id));
     let target = match (&local, options.redirect) {

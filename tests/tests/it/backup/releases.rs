@@ -19,17 +19,18 @@ use crate::support::{ask, neokv};
 fn a_manifest_of_release_0_1_2_is_reported_if_its_source_had_a_catalog() {
     for level in [4, 5] {
         let folder = tempfile::tempdir().unwrap();
-        let server = neokv(&[&format!("--format-level={level}")]);
+        let server = neokv(&[]);
         let location = path(folder.path(), "backups");
         run(&format!("--dir {} backup create {location}", server.data().display()));
         let verify = format!("backup verify {location}");
         let backup = run(&verify)["backup"].take();
         assert!(backup["warning"].is_null(), "an empty catalog is not a missing one");
 
-        // As that release wrote it: with the server's level, and only the fields that it knew.
+        // As that release wrote it: with a level of its time, and only the fields that it knew.
         let file = format!("{location}/manifests/{}", backup["id"].as_str().unwrap());
         let mut known = Manifest::from_file(&fs::read(&file).unwrap()).unwrap();
         known.catalog = None;
+        known.level = level;
         fs::write(file, known.to_file()).unwrap();
         assert_eq!(run(&verify)["backup"]["warning"].is_string(), level == 5);
         if level == 5 {

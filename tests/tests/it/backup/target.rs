@@ -80,11 +80,6 @@ fn a_restore_does_not_bring_back_what_was_written_after_the_backup() {
     deleted_rows_stay_deleted(&level, "--packed-bytes=16");
 }
 
-#[test]
-fn nor_does_it_at_format_level_4() {
-    deleted_rows_stay_deleted("--format-level=4", "--packed-bytes=1024");
-}
-
 /// Checks that a dry run and a real one are refused alike, and that the cluster goes on serving.
 #[track_caller]
 fn is_refused(cluster: &Cluster, location: &str, words: &str) {

@@ -69,10 +69,10 @@ fn an_import_that_is_suspended_goes_on() {
 }
 
 #[test]
-fn files_of_redis_8_are_imported_at_format_level_4() {
+fn files_of_redis_8_are_imported() {
     for (release, keys, unsupported) in [("8.6.2", 10, 3), ("8.8.0", 10, 5)] {
-        let (server, file) =
-            (neokv(&["--format-level", "4"]), format!("{SAMPLES}/redis-{release}.rdb"));
+        let server = neokv(&[]);
+        let file = format!("{SAMPLES}/redis-{release}.rdb");
         let mut target = server.connect().unwrap();
         assert!(fail(&server, &["import", &file, "-w"], 5).contains("--skip-unsupported"));
         check(&mut target, &[("DBSIZE", "0")]);
@@ -100,7 +100,7 @@ fn a_stream_with_a_wrong_length_is_recounted() {
     fs::write(saved(&redis), bytes).unwrap();
     check(&mut redis.connect().unwrap(), &[("DEBUG RELOAD NOSAVE", "OK"), ("XLEN x", "3")]);
     let (file, from) = (saved(&redis), format!("--from=redis://127.0.0.1:{}", redis.port()));
-    let server = neokv(&["--format-level", "4"]);
+    let server = neokv(&[]);
     for source in [&[file.as_str()][..], &[&from], &[&from, "--scan"]] {
         let (_, notes) = succeed(&server, &[&["import", "-w"], source].concat());
         let warning = r#"key "x" of database 0: the stored stream length is 3; corrected to 1"#;

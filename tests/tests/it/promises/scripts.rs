@@ -23,11 +23,11 @@ fn loses_no_job(client: &mut Connection, rest: &str, error: &str) {
 #[test]
 fn a_call_that_redis_would_run_undoes_its_script_even_under_pcall() {
     // `a` and `b` are in different Regions.
-    let server = neokv(&["--initial-regions=2", "--format-level=6"]);
+    let server = neokv(&["--initial-regions=2", "--cluster-mode"]);
     let mut client = server.connect().unwrap();
     check(&mut client, &[("SADD {a}set b", "1")]);
     for (words, error) in [
-        ("'lpush', 'b', job", "non local key"),
+        ("'lpush', 'b', job", "the same slot"),
         ("'dbsize'", "needs other Regions"),
         ("'flushdb'", "needs other Regions"),
         ("'sort', '{a}set', 'alpha', 'get', '*'", "CROSSSLOT"),
@@ -58,15 +58,6 @@ fn a_missing_command_undoes_the_script_that_fails_for_it() {
 fn a_key_of_another_slot_undoes_its_script() {
     let server = neokv(&["--cluster-mode=yes"]);
     loses_no_job(&mut server.connect().unwrap(), "redis.pcall('lpush', 'b', job)", "same slot");
-}
-
-#[test]
-fn a_command_above_the_format_level_undoes_its_script() {
-    let server = neokv(&["--format-level=4"]);
-    let mut client = server.connect().unwrap();
-    let body = "redis.call('incr', 'n') redis.call('hexpire', 'h', 9, 'fields', 1, 'f')";
-    assert!(show(&client.call(&["EVAL", body, "0"]).unwrap()).contains("needs format level 5"));
-    check(&mut client, &[("GET n", "nil")]);
 }
 
 #[test]

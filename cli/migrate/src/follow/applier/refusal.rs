@@ -6,15 +6,11 @@
 //! | a transaction | its commands are sent one by one, if one of the next rows applies |
 //! | a command that is too large, or has an unknown option | its keys are copied again |
 //! | a JSON write whose result depends on the source's module | its keys are copied again |
-//! | an ACKED trim, while a journal of format level 6 is on | its key is copied again |
 //! | any command, with `--skip-unsupported` | it is left out and listed |
 
-use neokv_encoding::level;
 use neokv_redis::command::import::{NOT_RUN, UNKNOWN_RESULT};
 use neokv_redis::error::CommandError;
-use neokv_resp::client::Value;
 
-use super::super::forms::is_acked_trim;
 use super::super::record::Mark;
 use super::super::target::{ACROSS_REGIONS, Write, unusable};
 use super::super::unapplied;
@@ -25,9 +21,6 @@ use crate::error::MigrateError;
 /// this are not even tried if their keys can be copied.
 const MAX_REQUEST_BYTES: usize = 64 << 20;
 
-/// A replay of such a trim could change the stream's `max-deleted-entry-id`.
-const INEXACT_TRIM: &str = "the target's change journal needs format level 7 for an ACKED trim";
-
 /// Why the target has refused writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
@@ -35,8 +28,6 @@ pub(super) enum Cause {
     Syntax,
     /// The command may have had another result on the source.
     UnknownResult,
-    /// The journal could not record it exactly. That is no reason to skip it.
-    Journal,
     /// Anything else about one of the commands.
     Command,
     /// Something that says nothing about them, such as a full disk or a missing permission.
@@ -51,7 +42,6 @@ impl Cause {
             Some((_, error)) if error.starts_with(UNKNOWN_RESULT) => Cause::UnknownResult,
             Some(_) => Cause::Command,
             None if why == CommandError::LimitExceeded.to_string() => Cause::Size,
-            None if why == INEXACT_TRIM => Cause::Journal,
             None if why.contains(ACROSS_REGIONS) || why.ends_with(NOT_RUN) => Cause::Command,
             None => Cause::Target,
         }
@@ -94,25 +84,7 @@ impl Applier<'_> {
         if words > MAX_WORDS || (bytes > MAX_REQUEST_BYTES && self.copies.has_source()) {
             return Ok(Some(CommandError::LimitExceeded.to_string()));
         }
-        if writes.iter().any(|it| is_acked_trim(it.name, &it.call)) && self.has_level_6_journal()? {
-            return Ok(Some(INEXACT_TRIM.to_owned()));
-        }
         self.target.apply(&writes, buffer, goal)
-    }
-
-    /// Asks the target, because its level and its journal can change during an import.
-    fn has_level_6_journal(&mut self) -> Result<bool, MigrateError> {
-        let info = self.target.require(0, &[b"INFO", b"raft"])?;
-        let line = format!("raft_format_level:{}\r\n", level::JOURNAL);
-        if !info.as_text().is_some_and(|text| text.contains(&line)) {
-            return Ok(false);
-        }
-        // A tenant may not run CONFIG GET. Until the journal is first enabled, this is a plain key.
-        let feed = self.target.call(0, &[b"XREAD", b"STREAMS", b"__changes__", b"$"])?;
-        Ok(match feed {
-            Value::Error(why) => !why.contains("journal is off"),
-            reply => matches!(reply, Value::Array(_)),
-        })
     }
 
     /// Deals with one refused command or transaction.
@@ -125,8 +97,7 @@ impl Applier<'_> {
         let (cause, database) = (Cause::of(why), self.source_database(first.database));
         let is_transaction = writes.iter().any(|write| write.end != first.end);
         let copies = !matches!(cause, Cause::Command | Cause::Target) && self.copies.has_source();
-        let skips =
-            !matches!(cause, Cause::Target | Cause::Journal) && self.options.skip_unsupported;
+        let skips = cause != Cause::Target && self.options.skip_unsupported;
         let what = journal::in_words(&first.call, database);
         if is_transaction && (copies || skips || cause == Cause::Size) {
             self.journal.note(format!("applying the transaction of {what} in parts: {why}"));

@@ -73,7 +73,7 @@ pub enum Role {
     DiagnosesMemory,
     /// Describes the node. In a script that is the node which runs it.
     DescribesNode,
-    /// Walks the slots by a cursor, whose form depends on the format level.
+    /// Walks the slots by a cursor.
     ScansSlots,
     /// Lists the keys of all Regions as of one instant.
     ListsKeys,

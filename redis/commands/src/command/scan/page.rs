@@ -25,7 +25,7 @@ use crate::command::declare::Argument;
 use crate::command::declare::argument::words::{KEY, integer, pattern};
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::cursor_table::{CursorForm, CursorMeaning, Order, Owner};
+use crate::keyspace::cursor_table::{CursorMeaning, Layout, Order, Owner};
 use crate::keyspace::glob::Pattern;
 use crate::keyspace::{OpenKey, ReplyLimit, View};
 use crate::number;
@@ -254,8 +254,7 @@ pub(super) fn cursor_at(
     slot: u16,
     position: &[u8],
 ) -> Option<u64> {
-    let form = CursorForm::issued_at(view.level());
-    view.cursors().map_or(Some(0), |table| table.issue(form, owner, slot, position))
+    view.cursors().map_or(Some(0), |table| table.issue(owner, slot, position))
 }
 
 /// Appends what the reply holds for one element, given its subkey and value.
@@ -293,19 +292,15 @@ pub fn elements_page(
     emit: impl Emit,
 ) -> CommandResult {
     let owner = Owner::Collection { prefix: collection.key_prefix() };
-    let (form, issued) =
-        (CursorForm::of(cursor, view.level()), CursorForm::issued_at(view.level()));
     let table = view.cursors();
-    match table.map_or(CursorMeaning::Beginning, |table| table.meaning_in(form, owner, cursor)) {
+    match table.map_or(CursorMeaning::Beginning, |table| table.meaning(owner, cursor)) {
         CursorMeaning::Beginning => page_by_name(view, collection, &[], options, emit),
         CursorMeaning::At(subkey) => page_by_name(view, collection, &subkey, options, emit),
-        CursorMeaning::Forgotten(hash) => match find_hash(view, collection, form, hash)? {
+        CursorMeaning::Forgotten(hash) => match find_hash(view, collection, hash)? {
             Some(subkey) => page_by_name(view, collection, &subkey, options, emit),
-            None => page_by_hash(view, collection, (issued, 0), options, emit),
+            None => page_by_hash(view, collection, 0, options, emit),
         },
-        CursorMeaning::HashOrder(hash) => {
-            page_by_hash(view, collection, (form, hash), options, emit)
-        }
+        CursorMeaning::HashOrder(hash) => page_by_hash(view, collection, hash, options, emit),
     }
 }
 
@@ -341,10 +336,9 @@ fn page_by_name(
 fn find_hash(
     view: &View<'_>,
     collection: &OpenKey,
-    form: CursorForm,
     hash: u64,
 ) -> Result<Option<Bytes>, CommandError> {
-    let layout = form.layout(Owner::Collection { prefix: collection.key_prefix() }, Order::Bytes);
+    let layout = Layout::new(Owner::Collection { prefix: collection.key_prefix() }, Order::Bytes);
     let mut rows = view.parts(collection, Direction::Forward)?;
     while let Some((subkey, _)) = rows.next_ref()? {
         if layout.hash(subkey) == hash {
@@ -358,11 +352,11 @@ fn find_hash(
 fn page_by_hash(
     view: &View<'_>,
     collection: &OpenKey,
-    (form, from): (CursorForm, u64),
+    from: u64,
     options: &ScanOptions,
     mut emit: impl Emit,
 ) -> CommandResult {
-    let layout = form.layout(Owner::Collection { prefix: collection.key_prefix() }, Order::Hashes);
+    let layout = Layout::new(Owner::Collection { prefix: collection.key_prefix() }, Order::Hashes);
     let mut rows = view.parts(collection, Direction::Forward)?;
     let mut page = options.hash_page(view, from);
     while let Some((subkey, value)) = rows.next_ref()? {

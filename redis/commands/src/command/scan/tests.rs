@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::level;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_raftstore::SplitMix64;
 use neokv_resp::Reply;
 
 use crate::keyspace::CursorTable;
-use crate::keyspace::cursor_table::{CursorForm, Order, Owner, slot_cursor};
+use crate::keyspace::cursor_table::{Layout, Order, Owner, slot_cursor};
 use crate::testing::{Bench, words};
 
 /// One call: the next cursor and the strings of the page.
@@ -37,7 +36,7 @@ fn iterate(
     let mut found = Vec::new();
     for round in 0..10_000 {
         let (next, items) = page(bench, &format!("{command} {cursor}{options}"));
-        assert!(next.len() <= 14 || bench.level < level::CORRECTIONS, "{command}: {next}");
+        assert!(next.len() <= 14, "{command}: {next}");
         found.extend(items);
         if next == "0" {
             return found;
@@ -187,7 +186,7 @@ fn behind_the_last_key_of_a_region_the_next_one_is_scanned() {
     };
     region(&mut bench, 0, 8000);
     let (cursor, found) = page(&mut bench, "SCAN 0 COUNT 1000");
-    assert_eq!(cursor, CursorForm::Short.slot_cursor(8000).to_string());
+    assert_eq!(cursor, slot_cursor(8000).to_string());
     assert_eq!(found.into_iter().collect::<BTreeSet<_>>(), low);
     region(&mut bench, 8000, 16384);
     let (end, found) = page(&mut bench, &format!("SCAN {cursor} COUNT 1000"));
@@ -354,58 +353,9 @@ fn row(name: &str) -> Vec<u8> {
     UserKey::new(0, Bytes::from(name.to_owned())).metadata()
 }
 
-/// The tag of slot 0, whose long cursors are the smallest.
-const SLOT_0: &str = "{06S}";
-
-#[test]
-fn a_scan_goes_on_when_the_level_is_raised() {
-    let mut bench = Bench::new();
-    let mut keys = fill(&mut bench, 100);
-    keys.extend(fill_with(&mut bench, SLOT_0, 100));
-    bench.run(&format!("SADD s {}", Vec::from_iter(keys.clone()).join(" ")));
-    for command in ["SCAN", "SSCAN s"] {
-        for (raised_at, forgets) in (0..20).flat_map(|round| [(round, false), (round, true)]) {
-            bench.level = level::APPLICATIONS;
-            let mut found = iterate(&mut bench, command, " COUNT 7", |bench, round| {
-                if round == raised_at {
-                    bench.level = level::CORRECTIONS;
-                }
-                if forgets {
-                    forget(bench);
-                }
-            });
-            found.retain(|name| name != "s");
-            found.sort();
-            assert!(found.iter().eq(&keys), "{command}, raised at page {raised_at}");
-        }
-    }
-}
-
-/// The previous release issues long cursors that look like short ones, for a quarter of slot 0.
-#[test]
-fn every_cursor_of_the_previous_release_stays_valid() {
-    const KEYS: Owner<'_> = Owner::Keys { namespace: 0 };
-    assert_eq!(slot_of(SLOT_0.as_bytes()), 0);
-    let mut bench = Bench::new();
-    let mut keys = Vec::from_iter(fill(&mut bench, 20));
-    keys.extend(fill_with(&mut bench, SLOT_0, 40));
-    keys.sort_by_key(|name| row(name));
-    for level in [level::APPLICATIONS, level::CORRECTIONS] {
-        bench.level = level;
-        for (at, name) in keys.iter().enumerate() {
-            forget(&mut bench);
-            let cursor = slot_cursor(slot_of(name.as_bytes())) | KEYS.hash(&row(name));
-            let expected = keys[at..].iter().cloned().collect();
-            assert_eq!(rest(&mut bench, "SCAN", cursor.to_string()), expected, "{name}");
-        }
-        let in_hash_order = KEYS.hash_cursor(0, 0).to_string();
-        assert_eq!(rest(&mut bench, "SCAN", in_hash_order).len(), keys.len());
-    }
-}
-
 #[test]
 fn keys_with_the_same_short_hash_neither_end_a_scan_early_nor_repeat_it() {
-    let layout = CursorForm::Short.layout(Owner::Keys { namespace: 0 }, Order::Bytes);
+    let layout = Layout::new(Owner::Keys { namespace: 0 }, Order::Bytes);
     let mut seen = std::collections::HashMap::new();
     let mut names = (0..).map(|n| format!("{{tag}}:{n}"));
     let (one, other) = names
@@ -422,4 +372,15 @@ fn keys_with_the_same_short_hash_neither_end_a_scan_early_nor_repeat_it() {
     assert!(rest(&mut bench, "SCAN", cursor).iter().eq(keys.iter().skip(1)));
     let found = iterate(&mut bench, "SCAN", " COUNT 1", |bench, _| forget(bench));
     assert_eq!(BTreeSet::from_iter(found), keys);
+}
+
+#[test]
+fn a_scan_from_any_number_comes_to_an_end() {
+    let mut bench = Bench::new();
+    let keys = fill(&mut bench, 100);
+    bench.run(&format!("SADD s {}", Vec::from_iter(keys).join(" ")));
+    for cursor in [1, 1 << 46, 1 << 47, (1 << 62) + 12345, u64::MAX] {
+        assert!(rest(&mut bench, "SCAN", cursor.to_string()).len() <= 101);
+        assert!(rest(&mut bench, "SSCAN s", cursor.to_string()).len() <= 100);
+    }
 }

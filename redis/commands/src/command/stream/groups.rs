@@ -23,7 +23,7 @@ const NO_KEY: CommandError = refusal(
      the MKSTREAM option to create an empty stream automatically.",
 );
 
-pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream, level: APPLICATIONS;
+pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream;
     "xgroup|create", -5, Write(create), [Write DenyOom], "5.0.0", "O(1)",
         "Add a consumer group that reads the entries after an id.",
         keys: &[at(2, &[Rw, Insert])],

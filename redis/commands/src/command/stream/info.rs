@@ -20,7 +20,7 @@ const DEFAULT_COUNT: u64 = 10;
 /// Stands for the times of a consumer that has never got an entry.
 const NEVER: Reply = Reply::Integer(-1);
 
-pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream, level: APPLICATIONS;
+pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream;
     "xinfo|stream", -3, Read(stream, Budgeted), [ReadOnly], "5.0.0", "O(1) per item returned",
         "Describe a stream; with FULL, also its entries, groups and consumers.",
         keys: &[at(2, &[Ro, Access])],

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use neokv_encoding::level;
 use neokv_resp::{Reply, parse_integer};
 
 use super::{SetOptions, store};
@@ -12,7 +11,7 @@ use crate::error::CommandError;
 use crate::keyspace::Tx;
 
 /// MSETEX.
-pub(crate) const COMMANDS: &[Command] = commands! { String, level: level::CORRECTIONS;
+pub(crate) const COMMANDS: &[Command] = commands! { String;
     "msetex", -4, Write(msetex), [Write DenyOom], "9.1.0", "O(N) for N keys",
         "Write several strings with one expiry, optionally only if none or all of the keys exist.",
         keys: &[unknown(&[Ow, Update]).note("`numkeys` counts the pairs of a key and a value.")],

@@ -34,7 +34,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
     "zbuildindex", 5, Write(zbuildindex), [Write DenyOom], "7.0.0", "O(M) for M rows",
         "Extend the rank index of a collection; returns 1 if there is more to do.",
         keys: &[one(&[Rw, Update])],
-        level: RANK_INDEX,
         arguments: &[KEY, integer("max-run"), integer("max-entries"), integer("rows")],
         roles: &[BuildsIndex];
 };

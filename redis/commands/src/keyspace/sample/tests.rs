@@ -166,7 +166,9 @@ fn every_byte_can_be_a_branch() {
 #[test]
 fn distinct_elements_are_distinct_and_all_if_asked() {
     let sizes = [1, 2, 511, 512, 513, 2000].into_iter();
-    for (size, level) in sizes.flat_map(|size| [(size, level::SEARCH), (size, level::MAX)]) {
+    for (size, level) in
+        sizes.flat_map(|size| [(size, level::UNIFORM_DRAWS - 1), (size, level::MAX)])
+    {
         let members: BTreeSet<String> = scattered(size).collect();
         let bench = filled(members.iter().cloned());
         let view = bench.view().at_level(level);
@@ -186,7 +188,7 @@ fn distinct_elements_are_distinct_and_all_if_asked() {
 
 #[test]
 fn repeated_elements_come_in_the_order_of_the_draws() {
-    for (size, level) in [(3, level::MAX), (2000, level::SEARCH), (2000, level::MAX)] {
+    for (size, level) in [(3, level::MAX), (2000, level::UNIFORM_DRAWS - 1), (2000, level::MAX)] {
         let bench = filled(scattered(size));
         let view = bench.view().at_level(level);
         let set = set(&bench);

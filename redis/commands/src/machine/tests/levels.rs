@@ -58,3 +58,28 @@ fn spop_draws_other_members_only_from_its_level_on() {
     assert_eq!(popped(level::SHORT_RUNS - 1), popped(level::BASE));
     assert_eq!(popped(level::SHORT_RUNS), r#"<"13", "2152", "3073", "823">"#);
 }
+
+/// A write that has failed must fail again when its entry is applied by a later release.
+#[test]
+fn options_are_refused_in_entries_below_their_level() {
+    let mut bench = Bench::new();
+    bench.level = level::REDIS_8 - 1;
+    for line in ["SET a v", "XADD x 1 f v", "XGROUP CREATE x g 0"] {
+        bench.run(line);
+    }
+    let before = ["DUMP a", "DUMP x"].map(|line| bench.run(line));
+    let lines = "SET a w IFNE u; SET a w IFDEQ 0; SET a w IFDNE 0; BITOP DIFF a a a; \
+        BITOP DIFF1 a a a; BITOP ANDOR a a b; BITOP ONE a a a; XADD x KEEPREF 2 f v; \
+        XTRIM x MAXLEN 0 DELREF; XREADGROUP GROUP g c CLAIM 0 STREAMS x >";
+    for line in lines.split("; ") {
+        let reply = bench.run(line);
+        assert!(reply.contains("needs format level 7"), "{line}: {reply}");
+    }
+    assert_eq!(["DUMP a", "DUMP x"].map(|line| bench.run(line)), before);
+    // An import has had policies since level 6, and trims exactly with any of them.
+    bench.run("XADD x 2 f v");
+    bench.run(r#"IMPORTAPPLY p "" 1 16384 0 7 XTRIM x ACKED KEEPREF MAXLEN ~ 1"#);
+    assert_eq!(bench.run("XLEN x"), "1");
+    bench.level = level::APPLICATIONS - 1;
+    assert!(bench.run("SET a w IFEQ v").contains("syntax error"));
+}

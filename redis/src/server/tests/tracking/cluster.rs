@@ -7,14 +7,12 @@ use neokv_encoding::slot::SlotRange;
 use neokv_raftstore::{DataChange, SplitPlan};
 
 use super::{EVERYTHING, NO_TARGET, cache, run, subscriber, told};
-use crate::server::tests::setups::proxies;
 use crate::testing::client::Client;
 use crate::testing::cluster::{Cluster, Wires};
 
 /// Stores at format level 5, and one Region with these replicas. Store 1 leads.
 async fn stores(count: u64, proxy: bool, replicas: &[u64]) -> Cluster {
     let cluster = Cluster::open(count, Wires::Local, proxy).await;
-    cluster.activate_recent();
     cluster.create(1, SlotRange::ALL, replicas).await;
     cluster.hand_over(1, 1).await;
     while replicas.iter().any(|store| cluster.region(*store, 1).status().leader_store != Some(1)) {
@@ -38,15 +36,6 @@ async fn all_dropped(clients: Vec<Client>) {
     for mut client in clients {
         assert_eq!(client.receive().await, EVERYTHING);
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn tracking_needs_format_level_5() {
-    let cluster = proxies(&[1]).await;
-    let refusal = "ERR client-side caching needs format level 5…";
-    let lines = [("CLIENT TRACKING ON", refusal), ("CLIENT TRACKING OFF", "OK")];
-    cluster.client(2).await.check(&lines).await;
-    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

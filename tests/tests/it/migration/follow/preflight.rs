@@ -150,12 +150,12 @@ fn an_old_source_is_named_before_the_copy_with_redis_6() {
 #[test]
 fn a_cut_over_is_refused_if_the_target_would_refuse_the_application() {
     let script = "EVAL \"redis.call('lpush', 'b', redis.call('rpop', 'a'))\" 0";
-    for (option, line, cause) in [
-        ("--cluster-mode", "RPOPLPUSH a b", r#"RPOPLPUSH on "b" and "a""#),
-        ("--initial-regions=2", "MSET a 1 b 2", r#"MSET on "b" and "a""#),
-        ("--initial-regions=2", script, "a transaction or script"),
+    for (line, cause) in [
+        ("RPOPLPUSH a b", r#"RPOPLPUSH on "b" and "a""#),
+        ("MSET a 1 b 2", r#"MSET on "b" and "a""#),
+        (script, "a transaction or script"),
     ] {
-        let target = neokv(&[option, "--format-level=6"]);
+        let target = neokv(&["--cluster-mode"]);
         let source = redis_with(&[], &[&["RPUSH a 1 2"]]);
         let (mut client, mut tool) = (source.connect().unwrap(), start(&target, &source, &[]));
         catch_up(&mut tool, &source);
@@ -198,13 +198,13 @@ fn a_command_during_the_comparison_stops_the_cut_over_too() {
 }
 
 #[test]
-fn keys_of_one_region_expiry_and_other_databases_do_not_stop_a_cut_over() {
+fn keys_of_one_slot_expiry_and_other_databases_do_not_stop_a_cut_over() {
     let source = redis_with(&[], &[&["DEBUG SET-ACTIVE-EXPIRE 0"]]);
-    let target = neokv(&["--initial-regions=2", "--format-level=6"]);
+    let target = neokv(&["--cluster-mode"]);
     let mut client = source.connect().unwrap();
     let mut tool = start(&target, &source, &["--database=0"]);
     catch_up(&mut tool, &source);
-    run_all(&mut client, &["MSET b 1 c 1", "MSET a 1 d 1", "PEXPIRE a 1", "PEXPIRE b 1"]);
+    run_all(&mut client, &["MSET b 1 {b}c 1", "MSET a 1 {a}d 1", "PEXPIRE a 1", "PEXPIRE b 1"]);
     run_all(&mut client, &["DEBUG SLEEP 0.01", "EVAL \"redis.call('scan', 0)\" 0"]);
     run_all(&mut client, &["SELECT 1", "MSET a 1 b 1"]);
     let (code, said) = cut_over(&target, &source, &["--database=0"]);

@@ -76,11 +76,10 @@ fn the_target_has_every_acknowledged_write() {
 }
 
 #[test]
-fn a_source_that_cannot_be_stopped_is_refused() {
-    let (source, mut client) = source_with(&["--format-level=6"], &[]);
+fn a_cut_over_can_leave_the_source_writable() {
+    let (source, mut client) = source_with(&[], &[]);
     let target = redis_with(&[], &[]);
     drop(follow(&source, &target));
-    assert_fails(start(&source, &target, CUT_OVER), "format level 7");
     run_all(&mut client, &["SET a 1"]);
     finish(start(&source, &target, &[CUT_OVER, &["--keep-source-writable"]].concat()));
     for side in [&source, &target] {

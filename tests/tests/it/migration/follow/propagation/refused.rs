@@ -7,9 +7,12 @@ fn small_target() -> Server {
     neokv(&["--memory=128mb", "--initial-regions=2"])
 }
 
-/// A server whose format level lacks `BITOP ONE`, so that an import copies its result.
-fn older_target() -> Server {
-    neokv(&["--memory=128mb", "--initial-regions=2", "--format-level=6"])
+/// Runs lines in which `OR?` is an option that only Redis takes, because it reads a word up to its
+/// first NUL. An import copies the result of such a command.
+fn run_with_unknown_option(client: &mut Connection, lines: &[&str]) {
+    for line in lines {
+        run_all(client, &[&line.replace("OR?", r#""OR\x00""#)]);
+    }
 }
 
 /// A script that writes 18 MB.
@@ -58,22 +61,22 @@ fn a_deletion_of_more_keys_than_a_request_holds_is_followed() {
 
 #[test]
 fn a_copy_that_is_ahead_of_the_stream_gets_no_write_twice_with_redis_8() {
-    let (source, target) = (redis_8(&[]), older_target());
+    let (source, target) = (redis_8(&[]), small_target());
     let (mut client, mut ours) = (source.connect().unwrap(), target.connect().unwrap());
     drop(following(&target, &source, &[]));
     // Each copy has the effects of all later lines. The first run stops at SWAPDB.
-    let lines = "SET {a}t 1; BITOP ONE {a}n {a}t; INCR {a}n; SET {a}seen 0; COPY {a}seen {a}zero; \
+    let lines = "SET {a}t 1; BITOP OR? {a}n {a}t; INCR {a}n; SET {a}seen 0; COPY {a}seen {a}zero; \
         COPY {a}n {a}seen REPLACE; SWAPDB 8 9; INCR {a}n; RPUSH {a}l n; \
         SORT {a}l ALPHA GET {a}* STORE {a}sorted; INCR {a}n; MOVE {a}n 1; INCR {a}n; SELECT 1; \
-        INCR {a}n; SELECT 2; SET b 1; BITOP ONE b b; FLUSHDB; INCRBY b 7; SELECT 0";
-    run_all(&mut client, &lines.split("; ").collect::<Vec<_>>());
+        INCR {a}n; SELECT 2; SET b 1; BITOP OR? b b; FLUSHDB; INCRBY b 7; SELECT 0";
+    run_with_unknown_option(&mut client, &lines.split("; ").collect::<Vec<_>>());
     assert!(failure(start(&target, &source, &[])).contains("SWAPDB"));
     let mut tool = following(&target, &source, &["--skip-unsupported"]);
     assert_same(&target, &source);
 
     under_load(&source, &["a", "b"], || {
         for _ in 0..5 {
-            run_all(&mut client, &["BITOP ONE {a}n {a}n", "BITOP ONE {b}n {b}n"]);
+            run_with_unknown_option(&mut client, &["BITOP OR? {a}n {a}n", "BITOP OR? {b}n {b}n"]);
             tool = following(&target, &source, &[]);
         }
     });
@@ -87,13 +90,16 @@ fn a_copy_that_is_ahead_of_the_stream_gets_no_write_twice_with_redis_8() {
 fn keys_of_several_slots_are_copied_from_a_cluster_with_redis_8() {
     let bus = free_port().unwrap().to_string();
     let source = redis_8(&["--cluster-enabled", "yes", "--cluster-port", &bus]);
-    let (target, mut client) = (older_target(), source.connect().unwrap());
+    let (target, mut client) = (small_target(), source.connect().unwrap());
     run_all(&mut client, &["CLUSTER ADDSLOTSRANGE 0 16383"]);
     until("the cluster", || ask(&mut client, "SET a 1") == "OK");
     let options = ["--database=0", "--into-database=2"];
     drop(following(&target, &source, &options));
     // After the flush, both keys are copied at once.
-    run_all(&mut client, &["SET b 1", "BITOP ONE a a", "BITOP ONE b b", "FLUSHALL"]);
+    run_with_unknown_option(
+        &mut client,
+        &["SET b 1", "BITOP OR? a a", "BITOP OR? b b", "FLUSHALL"],
+    );
     run_all(&mut client, &["INCRBY a 5", "INCRBY b 6"]);
     let _tool = following(&target, &source, &options);
     check(
@@ -155,22 +161,4 @@ fn a_refusal_that_is_not_about_the_command_is_never_skipped() {
     let tool = following(&target, &source, &["--skip-unsupported"]);
     run_all(&mut source.connect().unwrap(), &["SELECT 20", "SET a 1"]);
     assert!(failure(tool).contains("out of range"));
-}
-
-#[test]
-fn a_trim_that_the_journal_cannot_record_is_copied_with_redis_8() {
-    let (source, target) = (redis_8(&[]), older_target());
-    let mut tool = following(&target, &source, &[]);
-    for (retention, case, is_copied) in [
-        ("0", "XTRIM #x MAXLEN = 6 ACKED", false),
-        ("1h", "XADD #x MAXLEN 9 * state ACKED", false),
-        ("1h", "XLEN #x; XTRIM #x MAXLEN = 6 ACKED", true),
-    ] {
-        let set = format!("CONFIG SET journal-retention {retention}");
-        run_all(&mut target.connect().unwrap(), &[set.as_str()]);
-        run_cases(&mut source.connect().unwrap(), case);
-        catch_up(&mut tool, &source);
-        assert_same(&target, &source);
-        assert_eq!(tool.output().contains("copying the result"), is_copied, "{case}");
-    }
 }
