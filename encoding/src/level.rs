@@ -110,7 +110,7 @@ pub const SEARCH_PINS: u32 = 9;
 /// an altered one, and lists tags.
 pub const SEARCH_CHANGES: u32 = 9;
 
-/// From this level on, every store reads FILTER, SCORE_FIELD and SKIPINITIALSCAN in an index.
+/// From this level on, every store reads FILTER and SCORE_FIELD in an index.
 pub const INDEX_OPTIONS: u32 = 9;
 
 /// What `--version` prints after a program's name.

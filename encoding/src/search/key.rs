@@ -21,7 +21,7 @@ pub const BACKLOG: &[u8] = b"search-backlog";
 pub const WHOLE_KEY: u16 = u16::MAX;
 
 /// The field of a document that is left out until some of its fields expire. It is listed as
-/// missing, and its deadline is that time.
+/// missing, and each of its deadlines shows or hides it in turn.
 pub const HIDDEN: u16 = WHOLE_KEY - 1;
 
 /// In place of a field, marks the value of SCORE_FIELD in a summary, and its deadline.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use neokv_encoding::search::decode_strings;
 
-use crate::definition::Definition;
+use crate::definition::{Definition, NO_SKIPPING};
 use crate::error::{Result, invalid};
 use crate::words::Words;
 
@@ -17,9 +17,9 @@ impl Definition {
     /// As for [`Definition::parse`].
     pub fn altered(&self, words: &[Bytes]) -> Result<Definition> {
         let mut added = Words(words);
-        // Replicas agree only if each indexes all of its keys.
-        added.eat("SKIPINITIALSCAN");
-        if !added.eat_schema_add() {
+        if added.eat("SKIPINITIALSCAN") {
+            return invalid(NO_SKIPPING);
+        } else if !added.eat_schema_add() {
             return invalid("FT.ALTER takes SCHEMA ADD, and then the new fields");
         } else if added.is_empty() {
             return invalid("No fields provided");

@@ -173,9 +173,6 @@ pub struct Definition {
     pub(crate) score: f64,
     /// The path of a document's own score.
     pub(crate) score_field: Option<String>,
-    /// Changes nothing: a replica may rebuild its index at any time, and cannot tell which keys are
-    /// older than the definition.
-    pub(crate) skips_initial_scan: bool,
     /// Whether some of its fields follow SCHEMA ADD.
     is_altered: bool,
     pub(crate) language: Algorithm,
@@ -185,6 +182,11 @@ pub struct Definition {
     pub(crate) hints: Vec<String>,
     pub(crate) fields: Vec<Field>,
 }
+
+/// A replica may rebuild its index at any time, and cannot tell which keys are older than the
+/// definition. So replicas that skipped keys would find different documents.
+pub(crate) const NO_SKIPPING: &str = "SKIPINITIALSCAN is not supported, because existing keys are \
+    always indexed, in the background; leave it out, or give new documents a prefix of their own";
 
 impl Definition {
     /// Parses the arguments of FT.CREATE that follow the index's name.
@@ -203,7 +205,6 @@ impl Definition {
             filter: None,
             score: 1.0,
             score_field: None,
-            skips_initial_scan: false,
             is_altered: false,
             language: Algorithm::English,
             stop_words: None,
@@ -243,7 +244,7 @@ impl Definition {
             }
             "SCORE" => self.score = factor(words, option)?,
             "SCORE_FIELD" => self.score_field = Some(words.text(option)?.into()),
-            "SKIPINITIALSCAN" => self.skips_initial_scan = true,
+            "SKIPINITIALSCAN" => return invalid(NO_SKIPPING),
             "LANGUAGE" => self.language = language(words)?,
             "STOPWORDS" => {
                 let listed = words.counted(option)?.0.iter();
@@ -289,10 +290,7 @@ impl Definition {
 
     /// Whether it has an option that a store below format level 9 cannot decode.
     pub fn needs_level_9(&self) -> bool {
-        self.filter.is_some()
-            || self.score_field.is_some()
-            || self.skips_initial_scan
-            || self.is_altered
+        self.filter.is_some() || self.score_field.is_some() || self.is_altered
     }
 
     /// The type of its keys.

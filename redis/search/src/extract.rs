@@ -42,15 +42,6 @@ pub(crate) struct Extracted {
     pub(crate) failure: Option<String>,
 }
 
-/// When a filter accepts a document. It may change its verdict as the document's fields expire.
-#[derive(Default)]
-struct Period {
-    /// 0 if it does from the start.
-    from_ms: u64,
-    /// 0 if it never stops.
-    until_ms: u64,
-}
-
 impl Definition {
     /// `None` if the filter refuses the document. Fails with [`Error::Invalid`] if a value that
     /// never expires does not suit its field.
@@ -58,29 +49,38 @@ impl Definition {
     /// No write marks the time at which a field expires. So a document that is refused or invalid
     /// only until then is indexed now, and hidden meanwhile.
     pub(crate) fn extract(&self, key: &[u8], document: &Document) -> Result<Option<Extracted>> {
-        let Some(period) = self.accepted_period(key, document) else { return Ok(None) };
-        let (mut found, valid_ms) =
-            self.extract_once_valid(key, &document.remainder(period.from_ms))?;
-        let hidden_until_ms = period.from_ms.max(valid_ms);
-        if hidden_until_ms != 0 {
-            found.add(term_entry(Kind::Missing, HIDDEN, b""))?;
-            found.add_deadline(hidden_until_ms, HIDDEN)?;
+        let mut changes = self.verdict_changes(key, document);
+        let Some(from_ms) = changes.first() else { return Ok(None) };
+        let (mut found, valid_ms) = self.extract_once_valid(key, &document.remainder(*from_ms))?;
+        if changes.len().is_multiple_of(2) {
+            // The last change is a refusal, so the document is gone for good then.
+            found.add_deadline(changes.pop().unwrap_or(0), WHOLE_KEY)?;
         }
-        found.add_deadline(period.until_ms, WHOLE_KEY)?;
+        // Changes before it is valid all happen then, and each two of them cancel out.
+        let early = changes.partition_point(|time_ms| *time_ms <= valid_ms);
+        changes.splice(..early, (!early.is_multiple_of(2)).then_some(valid_ms));
+        if changes != [0] {
+            // It starts hidden, and each deadline that passes shows or hides it.
+            found.add(term_entry(Kind::Missing, HIDDEN, b""))?;
+            for time_ms in changes {
+                found.add_deadline(time_ms.max(1), HIDDEN)?;
+            }
+        }
         Ok(Some(found))
     }
 
-    /// The first period in which the filter accepts a document. A second one begins when the
-    /// expired fields are deleted, which is a write.
-    fn accepted_period(&self, key: &[u8], document: &Document) -> Option<Period> {
-        let Some(filter) = &self.filter else { return Some(Period::default()) };
+    /// The times at which the filter changes its verdict, as the document's fields expire. The
+    /// first change is an acceptance, at time 0 if it holds from the start.
+    fn verdict_changes(&self, key: &[u8], document: &Document) -> Vec<u64> {
+        let Some(filter) = &self.filter else { return vec![0] };
         let values = filter.paths.iter().flat_map(|path| document.at(path));
-        let times = BTreeSet::from_iter(values.map(|value| value.expire_ms).chain([0]));
-        let is_accepted = |time_ms: &u64| (filter.accepts)(key, &document.remainder(*time_ms));
-        let mut times = times.into_iter();
-        let from_ms = times.find(is_accepted)?;
-        let until_ms = times.find(|time_ms| !is_accepted(time_ms)).unwrap_or(0);
-        Some(Period { from_ms, until_ms })
+        let mut times = BTreeSet::from_iter(values.map(|value| value.expire_ms).chain([0]));
+        let mut was_accepted = false;
+        times.retain(|time_ms| {
+            let is_accepted = (filter.accepts)(key, &document.remainder(*time_ms));
+            std::mem::replace(&mut was_accepted, is_accepted) != is_accepted
+        });
+        Vec::from_iter(times)
     }
 
     /// What is left when the invalid fields have expired, and that time. It is 0 if all are valid.

@@ -56,7 +56,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
         "Add fields to a search index. Searches of its other fields go on meanwhile.",
         arguments: &[
             INDEX,
-            token("SKIPINITIALSCAN").optional(),
             token("SCHEMA"),
             token("ADD"),
             string("field").multiple(),
@@ -144,7 +143,7 @@ fn create(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let definition = Definition::parse(args::rest(args, 2)).map_err(refusal)?;
     if definition.needs_level_9() && cx.host.services().level.get() < INDEX_OPTIONS {
         return Err(CommandError::custom(format!(
-            "ERR FILTER, SCORE_FIELD, SKIPINITIALSCAN and SCHEMA ADD need format level \
+            "ERR FILTER, SCORE_FIELD and SCHEMA ADD need format level \
              {INDEX_OPTIONS}; finish the upgrade with neoctl meta level"
         )));
     }

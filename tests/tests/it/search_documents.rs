@@ -91,7 +91,7 @@ fn chunks_options_and_excerpts_work_through_commands() {
             ("FT.DROPINDEX chunks DD", "OK"),
             ("KEYS *", r#"["c"]"#),
             ("HSET h t 'Two red hats.'", "1"),
-            ("FT.CREATE texts SKIPINITIALSCAN SCHEMA t TEXT", "OK"),
+            ("FT.CREATE texts SCHEMA t TEXT", "OK"),
             ("FT.SEARCH texts hat HIGHLIGHT SUMMARIZE", r#"[1 "h" ["t" "red <b>hats</b>.... "]]"#),
         ],
     );

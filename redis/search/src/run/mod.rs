@@ -244,7 +244,11 @@ impl<'a> Run<'a> {
             let (entry, id) = self.index.keys.split(key)?;
             let (expire_ms, field, slot) = deadline(entry)?;
             if self.scope.has_expired(slot, expire_ms) {
-                expired.entry(field).or_default().insert(id);
+                let ids = expired.entry(field).or_default();
+                // A filter may show and hide a document in turn, with a deadline each.
+                if !ids.insert(id) && field == HIDDEN {
+                    ids.remove(id);
+                }
             }
             self.spend(1).map(|()| true)
         })?;

@@ -104,6 +104,30 @@ fn a_filter_does_not_see_expired_fields() {
 }
 
 #[test]
+fn a_document_enters_a_filter_again_without_a_write() {
+    let mut store = Store::new("FILTER exists(@a)==exists(@b)||exists(@c) SCHEMA n NUMERIC");
+    store.put("returns", expiring(&[("n", "1", 0), ("a", "1", 2000), ("b", "1", 3000)]));
+    let late = [("n", "x", 2500), ("c", "1", 2000), ("a", "1", 1000), ("b", "1", 4000)];
+    store.put("valid-late", expiring(&late));
+    for (now_ms, expected) in
+        [(1999, "returns"), (2000, ""), (2500, ""), (3000, "returns"), (4000, "returns valid-late")]
+    {
+        store.now_ms = now_ms;
+        assert_eq!(store.keys("*", ""), expected, "{now_ms}");
+    }
+    assert_eq!(store.problems(), [""; 0]);
+}
+
+#[test]
+fn existing_keys_cannot_be_skipped() {
+    let refusal = Definition::parse(&words("SKIPINITIALSCAN SCHEMA t TEXT")).err().unwrap();
+    assert!(refusal.to_string().contains("always indexed"), "{refusal}");
+    let known = Definition::parse(&words("SCHEMA t TEXT")).unwrap();
+    let refusal = known.altered(&words("SKIPINITIALSCAN SCHEMA ADD u TAG")).err().unwrap();
+    assert!(refusal.to_string().contains("always indexed"), "{refusal}");
+}
+
+#[test]
 fn a_score_field_weighs_its_document() {
     let mut store = Store::new("SCORE 0.5 SCORE_FIELD rank SCHEMA t TEXT");
     for (key, rank) in [("a", "0.25"), ("b", "junk"), ("c", "2"), ("d", "-1"), ("e", "inf")] {
@@ -145,7 +169,7 @@ fn a_score_in_json_is_a_number() {
 #[test]
 fn the_new_options_need_level_9() {
     let parse = |options: &str| Definition::parse(&words(&format!("{options} SCHEMA t TEXT")));
-    for options in ["FILTER @t", "SCORE_FIELD s", "SKIPINITIALSCAN"] {
+    for options in ["FILTER @t", "SCORE_FIELD s"] {
         let stored = Definition::decode(parse(options).unwrap().encoded()).unwrap();
         assert!(stored.needs_level_9(), "{options}");
     }
