@@ -205,7 +205,7 @@ impl Registry {
         match done.into_iter().next() {
             Some(Done::Reply(written)) => Ok(written),
             // The servers of the group changed at this moment.
-            Some(Done::Misrouted { .. }) => {
+            Some(Done::Misrouted { .. } | Done::Needs { .. }) => {
                 Err(MetaError::Retry { why: "a membership change is in progress".into() })
             }
             None => Err(MetaError::Unknown { why: "the Raft proposal returned no result".into() }),

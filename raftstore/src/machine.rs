@@ -67,6 +67,21 @@ pub enum Outcome<R> {
     Reply(R),
     /// The Region no longer owns its slots, so it had no effect. The caller routes it again.
     Misrouted,
+    /// It has turned out to need a slot of another Region, and so has had no effect.
+    Needs {
+        /// That slot.
+        slot: u16,
+    },
+}
+
+impl<R> Outcome<R> {
+    /// The answer, if the command was carried out.
+    pub fn into_reply(self) -> Option<R> {
+        match self {
+            Outcome::Reply(reply) => Some(reply),
+            Outcome::Misrouted | Outcome::Needs { .. } => None,
+        }
+    }
 }
 
 /// A replica's part in its group changed.

@@ -69,6 +69,7 @@ use crate::server::blocking::park;
 use crate::server::connection::tls;
 use crate::server::execution::{indexer, last_save, save};
 use crate::server::feed::{keeper, poller};
+use crate::server::routing::scope;
 use crate::server::spanning::sweeper;
 use crate::server::tracking::feeds;
 use crate::server::{Context, ContextSource, Ports, Server, Threads, report, search};
@@ -217,6 +218,7 @@ impl Node {
         self.tasks.push(task::spawn(park::watch_leaders(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
         self.tasks.push(task::spawn(search::run(Arc::clone(context), stop())));
+        self.tasks.push(task::spawn(scope::watch_leaderships(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(sweeper::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(keeper::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(poller::run(Arc::clone(context), stop())));

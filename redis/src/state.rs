@@ -11,6 +11,7 @@
 //! | [`admin`] | the slow log, pauses, and the request to stop |
 //! | [`stats`], [`facts`] | counters, and what INFO tells |
 //! | [`scripts`] | cached and running scripts |
+//! | [`slots`] | sets of slots, and those that were led here lately |
 //! | [`index_queue`] | the sorted sets that wait for a rank index |
 //! | [`services`] | all of these together |
 //! | [`host`] | the process as commands about the connection see it |
@@ -28,4 +29,5 @@ pub(crate) mod search;
 mod search_cursors;
 pub(crate) mod search_pins;
 pub mod services;
+pub(crate) mod slots;
 pub mod stats;

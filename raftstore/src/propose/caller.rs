@@ -7,6 +7,7 @@ use std::time::Duration;
 use neokv_encoding::region::Descriptor;
 
 use crate::attachments::Attachments;
+use crate::machine::Outcome;
 
 /// The client on whose behalf writes are proposed. Clones share it.
 ///
@@ -66,6 +67,22 @@ pub enum Done<C, R> {
         /// last: its slots lead elsewhere.
         descriptor: Arc<Descriptor>,
     },
+    /// It was not carried out, because it has turned out to need a slot of another Region.
+    Needs {
+        /// That slot.
+        slot: u16,
+    },
+}
+
+impl<C, R> Done<C, R> {
+    /// What an outcome in the Region of this descriptor means for a command.
+    pub fn of(outcome: Outcome<R>, command: C, descriptor: &Arc<Descriptor>) -> Done<C, R> {
+        match outcome {
+            Outcome::Reply(reply) => Done::Reply(reply),
+            Outcome::Misrouted => Done::Misrouted { command, descriptor: Arc::clone(descriptor) },
+            Outcome::Needs { slot } => Done::Needs { slot },
+        }
+    }
 }
 
 /// How far a submission has come.

@@ -98,6 +98,7 @@ impl<C, R> InFlight<C, R> {
             for _ in 0..waiter.count {
                 match (outcomes.next(), commands.next()) {
                     (Some(Outcome::Reply(reply)), _) => done.push(Done::Reply(reply)),
+                    (Some(Outcome::Needs { slot }), _) => done.push(Done::Needs { slot }),
                     (Some(Outcome::Misrouted), Some(command)) => {
                         let descriptor = Arc::clone(descriptor);
                         done.push(Done::Misrouted { command, descriptor });

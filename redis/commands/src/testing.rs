@@ -370,7 +370,7 @@ impl Drop for Bench {
 fn replies(outcomes: Vec<Outcome<Reply>>) -> Vec<Reply> {
     let reply = |outcome| match outcome {
         Outcome::Reply(reply) => reply,
-        Outcome::Misrouted => panic!("a bench has all slots"),
+        Outcome::Misrouted | Outcome::Needs { .. } => panic!("a bench has all slots"),
     };
     outcomes.into_iter().map(reply).collect()
 }

@@ -13,7 +13,6 @@ use super::run::Run;
 use crate::command::declare::keys::keys;
 use crate::command::{CommandResult, Handler};
 use crate::machine::{LogCommand, Statement};
-use crate::peers::rpc::Reroute;
 
 /// Bytes that a reported key takes besides its name.
 const OVERHEAD: u64 = 96;
@@ -55,7 +54,7 @@ impl Run<'_> {
         self.read_keys = Some(BTreeSet::new());
         let (reply, keys) = (self.request(request), self.read_keys.take());
         let reply = reply?;
-        if Reroute::of(&reply).is_some() {
+        if self.deferral.is_some() {
             return Ok(reply);
         }
         let slots = self.cx.descriptor.slots;

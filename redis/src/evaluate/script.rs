@@ -12,7 +12,7 @@ use neokv_resp::Reply;
 use neokv_script::{Abort, Flags, Host, Invocation};
 
 use super::observe::observe;
-use super::run::{Run, failure};
+use super::run::{Deferral, Run, failure};
 use crate::access::acl::is_foreign;
 use crate::catalog::functions::BoundCall;
 use crate::command::acl::check::ScriptUser;
@@ -24,7 +24,7 @@ use crate::command::{Args, Command, CommandResult, Handler, args, pubsub, table}
 use crate::error::{CommandError, shown};
 use crate::machine::{Mark, Statement};
 use crate::namespace::OPEN_NAMESPACE;
-use crate::peers::rpc::{Reroute, RunningFunction};
+use crate::peers::rpc::RunningFunction;
 
 const MAY_WRITE: &str = "ERR Can not execute a script with write flag using *_ro command.";
 const NO_CLUSTER: &str = "ERR Can not run script on cluster, 'no-cluster' flag is set.";
@@ -210,7 +210,6 @@ impl Host for Calls<'_, '_> {
         let reply = match self.dispatch(args) {
             Ok(reply) => reply,
             Err(error) if error.aborts_script() => {
-                // A script that is to be routed again has its reply already.
                 self.aborted.get_or_insert_with(|| discarded(failure(&error)));
                 Reply::Nil
             }
@@ -296,7 +295,8 @@ impl Calls<'_, '_> {
         for slot in keys(command.keys, args).map(|key| slot_of(key)) {
             let is_here = self.run.cx.descriptor.slots.contains(slot);
             if !is_here && self.slot.is_none() && self.may_move && !self.run.may_span {
-                self.aborted = Some(Reroute(slot).reply());
+                // It has touched no key yet, so it can start again in that Region.
+                self.run.deferral = Some(Deferral::Elsewhere(slot));
             } else if !is_here {
                 self.run.needs_slot(slot);
             }

@@ -65,14 +65,14 @@ impl RedisEvaluator {
     }
 
     /// Runs the first of these read-only requests on one snapshot. It may block. Returns their
-    /// replies, and the deadline for [`Region::check_expiry`].
+    /// outcomes, and the deadline for [`Region::check_expiry`].
     pub(crate) fn read(
         &self,
         engine: &Engine,
         (region, point): (&Region<RedisMachine>, &ReadPoint),
         requests: &[LogCommand],
         requesters: &Attachments,
-    ) -> Result<(Vec<Reply>, u64), ReadError> {
+    ) -> Result<(Vec<Outcome<Reply>>, u64), ReadError> {
         let term = region.serving_term();
         let cx = self.read_context(engine, Arc::clone(&point.descriptor), term.unwrap_or(0));
         let mut run = Run::new(self, &cx, Unapplied::default(), requesters);
@@ -84,11 +84,9 @@ impl RedisEvaluator {
         // The draft has taken the snapshot, so the Region's instant is not behind any of its rows.
         region.read_latest(point, |_, now_ms| {
             run.draft.advance_to(now_ms);
-            let replies = run.requests(requests).into_iter().map_while(|outcome| match outcome {
-                Outcome::Reply(reply) => Some(reply),
-                Outcome::Misrouted => None,
-            });
-            (replies.collect(), run.draft.expired_ms())
+            let outcomes = run.requests(requests).into_iter();
+            let outcomes = outcomes.take_while(|outcome| *outcome != Outcome::Misrouted);
+            (outcomes.collect(), run.draft.expired_ms())
         })
     }
 }

@@ -25,7 +25,6 @@ use crate::command::CommandResult;
 use crate::command::declare::{Role, Scope};
 use crate::error::CommandError;
 use crate::machine::{LogCommand, Statement};
-use crate::peers::rpc::Reroute;
 use crate::state::index_queue::IndexQueue;
 
 /// The result of spanning requests, before it is validated or committed.
@@ -243,7 +242,7 @@ impl Run<'_> {
         self.rollback(before);
         self.aborted = None;
         match why {
-            Deferral::Elsewhere(slot) => Outcome::Reply(Reroute(slot).reply()),
+            Deferral::Elsewhere(slot) => Outcome::Needs { slot },
             Deferral::Locked(key) => {
                 self.evaluator.contention.note_met(request, key);
                 Outcome::Misrouted

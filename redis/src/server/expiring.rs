@@ -16,9 +16,9 @@ use neokv_encoding::metadata::decode_deadlines;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read};
 
-use super::routing::scope::SlotSet;
 use crate::process::clock;
 use crate::state::facts::Expiring;
+use crate::state::slots::SlotSet;
 
 /// A value of this many bytes costs as much of the budget as one more row.
 const BYTES_PER_ROW: usize = 256;

@@ -13,7 +13,7 @@ use neokv_raftstore::Status;
 
 use super::Context;
 use super::expiring::{self, Counted};
-use super::routing::scope::{self, SlotSet};
+use super::routing::scope;
 use crate::access::schema::OPEN_NAMESPACE;
 use crate::clients::pubsub::ChannelKind;
 use crate::command::declare::Flag;
@@ -21,6 +21,7 @@ use crate::command::table;
 use crate::process::clock;
 use crate::process::usage::{Cpu, Memory};
 use crate::state::facts::{Activity, Expiring, ExpiryFacts, Facts, RaftFacts, ServerFacts};
+use crate::state::slots::SlotSet;
 use crate::state::stats::errors::without_script_codes;
 
 /// Rows that may be read to count the keys that expire: for the metrics, which are sampled every

@@ -10,6 +10,8 @@ use neokv_commands::command::declare::Role;
 use neokv_commands::command::import::{Inner, inner_commands};
 use neokv_raftstore::ActiveLevel;
 
+use super::scripts::Scripts;
+use super::slots::LedSlots;
 use crate::access::databases::Databases;
 use crate::access::tenants::Tenants;
 use crate::clients::pubsub::{Message, PubSub};
@@ -26,7 +28,6 @@ use crate::state::feed::Feed;
 use crate::state::gate::Gate;
 use crate::state::refusals::Refusals;
 use crate::state::relays::Relays;
-use crate::state::scripts::Scripts;
 use crate::state::search::Indexes;
 use crate::state::search_pins::Pins;
 
@@ -50,6 +51,8 @@ pub struct Services {
     pub peers: Peers,
     /// The active format level.
     pub level: ActiveLevel,
+    /// What a flush or a scan covers.
+    pub(crate) led_slots: LedSlots,
     /// Whether the keys of one request must share a slot, and there is only database 0.
     pub cluster_mode: bool,
     /// Whether the node serves all slots: it is standalone, or a proxy.

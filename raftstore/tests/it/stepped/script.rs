@@ -286,6 +286,7 @@ fn outcome(done: Done<Command, Reply>) -> String {
     match done {
         Done::Reply(Reply::Sum(sum)) => sum.to_string(),
         Done::Reply(other) => format!("{other:?}").to_lowercase(),
+        Done::Needs { .. } => unreachable!("the toy names its keys"),
         Done::Misrouted { descriptor, .. } => {
             let Descriptor { id, slots, epoch, .. } = &*descriptor;
             format!("misrouted (region {id} has slots {slots} at epoch {epoch})")

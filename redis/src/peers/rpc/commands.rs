@@ -1,16 +1,17 @@
 //! Forwarded commands and their outcomes.
 
 use bytes::{Bytes, BytesMut};
+use neokv_raftstore::Outcome;
 use neokv_resp::client::encode_command;
 use neokv_resp::{Protocol, Reply};
 
 use super::outcome::NotExecuted;
 use super::wait_end::End;
-use super::{Empty, FormatError, Outcome, Request, Requests, Reroute, RespReader, Results, User};
+use super::{Empty, FormatError, Request, Requests, RespReader, Results, User};
 use crate::clients::pubsub::Message;
 
-/// The replies to the first requests; `None` for one whose slots have left the Region.
-pub(crate) type Outcomes = Vec<Option<Reply>>;
+/// What has become of the first requests.
+pub(crate) type Outcomes = Vec<Outcome<Reply>>;
 
 /// A request as a Region takes it. `W` is the words of a command.
 pub(crate) enum Forwarded<W = Vec<Bytes>> {
@@ -91,28 +92,26 @@ impl Requests {
 impl Results {
     pub(crate) fn new(outcomes: Outcomes, protocol: Protocol) -> Results {
         let mut out = BytesMut::new();
-        let outcomes = outcomes.into_iter().map(|reply| match reply {
-            None => Some(NotExecuted::Misrouted(Empty {})),
-            Some(reply) if let Some(Reroute(slot)) = Reroute::of(&reply) => {
-                Some(NotExecuted::Reroute(slot.into()))
-            }
-            Some(reply) => {
+        let outcomes = outcomes.into_iter().map(|outcome| match outcome {
+            Outcome::Misrouted => Some(NotExecuted::Misrouted(Empty {})),
+            Outcome::Needs { slot } => Some(NotExecuted::Reroute(slot.into())),
+            Outcome::Reply(reply) => {
                 reply.write(protocol, &mut out);
                 None
             }
         });
-        let outcomes = outcomes.map(|not_executed| Outcome { not_executed }).collect();
+        let outcomes = outcomes.map(|not_executed| super::Outcome { not_executed }).collect();
         Results { outcomes, replies: out.freeze() }
     }
 
     pub(crate) fn parse(self) -> Result<Outcomes, FormatError> {
         let mut reader = RespReader::new(self.replies);
         let outcomes = self.outcomes.into_iter().map(|outcome| match outcome.not_executed {
-            None => reader.reply().map(Some),
-            Some(NotExecuted::Misrouted(_)) => Ok(None),
+            None => reader.reply().map(Outcome::Reply),
+            Some(NotExecuted::Misrouted(_)) => Ok(Outcome::Misrouted),
             Some(NotExecuted::Reroute(slot)) => {
                 let slot = slot.try_into().map_err(|_| FormatError::Malformed("slot"))?;
-                Ok(Some(Reroute(slot).reply()))
+                Ok(Outcome::Needs { slot })
             }
         });
         let outcomes = outcomes.collect::<Result<_, _>>()?;

@@ -6,7 +6,6 @@
 
 mod commands;
 mod items;
-mod reroute;
 mod resp;
 mod target;
 #[cfg(test)]
@@ -23,7 +22,6 @@ use neokv_raftstore::transport::{Message, Transport, TransportError};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 pub(crate) use self::commands::{Forwarded, Outcomes, Requester};
-pub(crate) use self::reroute::Reroute;
 pub(crate) use self::resp::{RespReader, command_bytes};
 pub(crate) use self::schema::item::Action;
 pub(crate) use self::schema::peer_request::Body;

@@ -1,5 +1,6 @@
 //! Stores of two releases must agree on these bytes.
 
+use neokv_raftstore::Outcome;
 use neokv_resp::{Protocol, Reply};
 use proptest::prelude::*;
 
@@ -22,17 +23,12 @@ fn a_write_and_its_results_have_these_bytes() {
     let bytes = b"\x03\x0a\x0c\x08\x07\x10\x03\x18\x02\x20\x09\x30\x01\x38\x64\
                   \x1a\x19\x0a\x00\x12\x15*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n";
     assert_eq!(Call::new(Some(TARGET), write).bytes, bytes[..]);
-    let outcomes = vec![Some(Reply::Integer(1)), None, Some(Reroute(5).reply())];
+    let outcomes =
+        vec![Outcome::Reply(Reply::Integer(1)), Outcome::Misrouted, Outcome::Needs { slot: 5 }];
     let results = Results::new(outcomes.clone(), Protocol::Resp3);
     let bytes = b"\x03\x0a\x10\x0a\x00\x0a\x02\x0a\x00\x0a\x02\x10\x05\x12\x04:1\r\n";
     assert_eq!(Response::Results(results.clone()).into_bytes(), bytes[..]);
     assert_eq!(results.parse(), Ok(outcomes));
-}
-
-#[test]
-fn no_error_of_a_script_passes_for_a_reroute() {
-    let outcomes = vec![Some(Reroute(7).error())];
-    assert_eq!(Results::new(outcomes.clone(), Protocol::Resp2).parse(), Ok(outcomes));
 }
 
 #[test]
@@ -79,7 +75,7 @@ proptest! {
         if let Ok((_, Body::Write(requests))) = receive(corrupt(&call.bytes)) {
             let _ = requests.parse();
         }
-        let outcomes = vec![Some(Reply::Ok), None, Some(Reroute(5).reply())];
+        let outcomes = vec![Outcome::Reply(Reply::Ok), Outcome::Misrouted, Outcome::Needs { slot: 5 }];
         let answer = Response::Results(Results::new(outcomes, Protocol::Resp3)).into_bytes();
         if let Ok(Response::Results(results)) = Response::from_bytes(corrupt(&answer)) {
             let _ = results.parse();

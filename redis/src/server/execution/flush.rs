@@ -30,10 +30,11 @@ use crate::server::driver::{Failed, Routes, Task, drive};
 use crate::server::leader::Leader;
 use crate::server::leader::proposal::{Fate, Proposal, WriteError};
 use crate::server::responder::Outcome;
-use crate::server::routing::scope::{self, SlotSet};
+use crate::server::routing::scope;
 use crate::server::routing::{NoRoute, changing, check_replica, regions_of, write_refused};
 use crate::server::search::commands as search;
 use crate::server::spanning::coordinator::{self, Keyspace};
+use crate::state::slots::SlotSet;
 
 /// How far a flush has come.
 struct Flush<'a> {

@@ -14,7 +14,7 @@ use crate::command::declare::Role;
 use crate::evaluate::groups::Requests;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement};
-use crate::peers::rpc::{Requester, Reroute};
+use crate::peers::rpc::Requester;
 use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::CloseReason;
 use crate::server::leader::proposal::Proposal;
@@ -171,18 +171,20 @@ impl WritesInOrder {
 
     /// Opens a request again that has turned out to need another Region, or else refuses it.
     #[cold]
-    pub(super) fn reroute(&mut self, context: &Context, place: usize, to: Reroute) {
+    pub(super) fn reroute(&mut self, context: &Context, place: usize, slot: u16) {
         let kept = self.kept.iter().position(|(of, _)| *of == place);
-        // It has moved too often, or its leader has heard of a format level before this store.
+        // It has moved too often.
         let Some((kept, write)) = kept.zip(self.writes.get_mut(place)) else {
-            return self.answer(place, WriteAnswer::Rejected(to.error()));
+            let why = "the script was not executed; it needs the Region of slot";
+            let error = Reply::error(format!("TRYAGAIN {why} {slot}"));
+            return self.answer(place, WriteAnswer::Rejected(error));
         };
         // It cannot have both Regions, so it gives up the first.
         if !context.services.may_span() {
             write.slots.clear();
             self.moves_left = self.moves_left.saturating_sub(1);
         }
-        write.slots.push(to.0);
+        write.slots.push(slot);
         self.open.push(self.kept.swap_remove(kept));
     }
 

@@ -20,11 +20,11 @@ use crate::server::admission::dispatch::Call;
 use crate::server::admission::quota;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::responder::Outcome;
-use crate::server::routing::scope::SlotSet;
 use crate::server::search::commands::Request;
 use crate::server::tracking;
 use crate::session::Session;
 use crate::session::queue::Watched;
+use crate::state::slots::SlotSet;
 
 /// Runs a command, and sends the messages that precede its reply.
 pub(crate) async fn run_session(

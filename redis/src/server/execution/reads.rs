@@ -50,10 +50,11 @@ use crate::server::remote::Origin;
 use crate::server::request::Request;
 use crate::server::responder::{Outcome, error_reply};
 use crate::server::routing::destination::Destination;
-use crate::server::routing::scope::{self, SlotSet};
+use crate::server::routing::scope;
 use crate::server::routing::{NoRoute, Place, Target, forwards, read_refused};
 use crate::server::spanning::coordinator;
 use crate::state::host::Host;
+use crate::state::slots::SlotSet;
 
 /// Why a Region does not permit a read, with the slot of the read, for MOVED.
 pub(crate) type NotPermitted = (u16, ReadError);

@@ -21,9 +21,9 @@ use crate::command::replication::WaitRequest;
 use crate::machine::RedisMachine;
 use crate::peers::topology::RegionInfo;
 use crate::server::connection::link::{CloseReason, Link};
-use crate::server::routing::scope::SlotSet;
 use crate::server::{Context, admission, tracking};
 use crate::session::Session;
+use crate::state::slots::SlotSet;
 
 /// Bounds of the pause between two checks. It grows with the time that has passed.
 const MIN_PAUSE: Duration = Duration::from_millis(1);

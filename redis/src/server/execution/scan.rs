@@ -15,7 +15,8 @@ use crate::server::Context;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::driver::{Failed, Routes, Task, drive};
 use crate::server::responder::Outcome;
-use crate::server::routing::scope::{self, SlotSet};
+use crate::server::routing::scope;
+use crate::state::slots::SlotSet;
 
 /// Whether a SCAN is more than a read of one Region.
 pub(crate) fn is_divided(context: &Context) -> bool {
@@ -100,7 +101,7 @@ impl Task for LedSlots<'_> {
     type Output = SlotSet;
 
     async fn attempt(&mut self) -> Result<SlotSet, Failed> {
-        Ok(scope::slots(&self.link.context)?)
+        Ok(scope::scanned_slots(&self.link.context)?)
     }
 
     fn batch(&mut self) -> (&mut Routes, Option<&Link>) {

@@ -17,7 +17,7 @@ use neokv_resp::Reply;
 use crate::command::scan::page::parse_cursor;
 use crate::keyspace::CursorTable;
 use crate::keyspace::cursor_table::{CursorMeaning, Owner, slot_cursor, slot_of_cursor};
-use crate::server::routing::scope::SlotSet;
+use crate::state::slots::SlotSet;
 
 /// What aliases stand for; bounded. An alias is a hash of its meaning, so the nodes of one process
 /// can share the table. It is not the table of the Regions' cursors, whose entries are rows.

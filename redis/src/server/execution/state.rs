@@ -11,8 +11,8 @@ use crate::server::leader::loads::Loaded;
 use crate::server::leader::region_read::RegionRead;
 use crate::server::remote::Origin;
 use crate::server::responder::{Responder, Words};
-use crate::server::routing::scope::SlotSet;
 use crate::session::Session;
+use crate::state::slots::SlotSet;
 
 /// After reading so many rows, a connection yields its thread to the others.
 const ROWS_PER_TURN: u32 = 4096;

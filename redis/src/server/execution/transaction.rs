@@ -46,12 +46,12 @@ use crate::server::admission::nested;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::responder::{Outcome, Responder, Words, error_reply};
 use crate::server::routing::refusals::NoRoute;
-use crate::server::routing::scope::SlotSet;
 use crate::server::routing::{Router, leader_of_slot};
 use crate::server::tracking;
 use crate::session::Session;
 use crate::session::queue::{Queued, Watched};
 use crate::state::host::Host;
+use crate::state::slots::SlotSet;
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const CHANGED: &str = "NOPERM ACLs rules changed between the moment the transaction was \

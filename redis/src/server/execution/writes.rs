@@ -445,7 +445,7 @@ impl round::RoundPart for Proposal<'_> {
         let Ok(Progress { done, .. }) = outcome else { return 0 };
         let bytes = done.iter().map(|done| match done {
             Done::Reply(reply) => reply_bytes(reply),
-            Done::Misrouted { .. } => 0,
+            Done::Misrouted { .. } | Done::Needs { .. } => 0,
         });
         bytes.sum()
     }

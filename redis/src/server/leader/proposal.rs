@@ -12,7 +12,6 @@ use tokio::time::Instant;
 
 use super::Leader;
 use crate::machine::{LogCommand, RedisMachine};
-use crate::peers::rpc::Reroute;
 use crate::server::remote::{Origin, refusal};
 use crate::server::routing::destination::{Destination, Replica, WriteOutcome};
 use crate::server::routing::refusals::write_refused;
@@ -60,15 +59,15 @@ pub(crate) enum Fate {
     Replied(Reply),
     /// Nothing has happened, because its Region has changed or it has met a lock.
     Misrouted(LogCommand),
-    /// Nothing has happened, because it needs a key of another Region.
-    Needs(Reroute),
+    /// Nothing has happened, because it needs this slot of another Region.
+    Needs(u16),
 }
 
 impl From<Done<LogCommand, Reply>> for Fate {
     #[inline]
     fn from(done: Done<LogCommand, Reply>) -> Fate {
         match done {
-            Done::Reply(reply) if let Some(to) = Reroute::of(&reply) => Fate::Needs(to),
+            Done::Needs { slot } => Fate::Needs(slot),
             Done::Reply(reply) => Fate::Replied(reply),
             Done::Misrouted { command, .. } => Fate::Misrouted(command),
         }

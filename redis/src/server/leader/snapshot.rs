@@ -9,7 +9,7 @@ use std::time::Duration;
 use neokv_encoding::region::Epoch;
 use neokv_engine::simulation;
 use neokv_raftstore::Attachments;
-use neokv_raftstore::{Done, Progress, ProposeError, ReadError, ReadPoint, Region};
+use neokv_raftstore::{Done, Outcome, Progress, ProposeError, ReadError, ReadPoint, Region};
 use neokv_resp::Reply;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::Leader;
 use crate::evaluate::has_script;
 use crate::machine::{LogCommand, RedisMachine};
-use crate::peers::rpc::Reroute;
+use crate::peers::rpc::Outcomes;
 use crate::server::Context;
 use crate::server::remote::Origin;
 use crate::server::routing::destination::{Destination, Replica, WriteOutcome};
@@ -49,7 +49,9 @@ impl Leader<'_> {
         match replies {
             Ok(replies) if (1..=requests.len()).contains(&replies.len()) => {
                 let rest = requests.split_off(replies.len());
-                Ok(Progress { done: replies.into_iter().map(Done::Reply).collect(), rest })
+                let done = replies.into_iter().zip(requests);
+                let done = done.map(|(outcome, request)| Done::of(outcome, request, descriptor));
+                Ok(Progress { done: done.collect(), rest })
             }
             Err(ReadError::NotLeader { region, leader: leader @ Some(_) })
                 if !origin.is_proxied =>
@@ -63,21 +65,21 @@ impl Leader<'_> {
     }
 }
 
-/// Runs the first of these requests on a replica of this store, and returns their replies.
+/// Runs the first of these requests on a replica of this store, and returns their outcomes.
 pub(crate) async fn run_here(
     context: &Arc<Context>,
     (region, epoch): (&Arc<Region<RedisMachine>>, Epoch),
     origin: Origin,
     requests: Vec<LogCommand>,
     requesters: Attachments,
-) -> Result<Vec<Reply>, ReadError> {
+) -> Result<Outcomes, ReadError> {
     let point = match origin.is_readonly {
         true => region.read_index_from_leader(epoch).await?,
         false => region.read_index(epoch).await?,
     };
     let _claims = match waits::before_request(context, region, requests.first()).await {
         Ok(claims) => claims,
-        Err(error) => return Ok(vec![error.reply(); requests.len()]),
+        Err(error) => return Ok(vec![Outcome::Reply(error.reply()); requests.len()]),
     };
     let (context, region, (mut sender, outcome)) =
         (Arc::clone(context), Arc::clone(region), oneshot::channel());
@@ -97,11 +99,11 @@ pub(crate) async fn run_here(
         };
         let replies = match &turn {
             Ok(_) => read(&context, &region, point, requests.into(), requesters).await,
-            Err(refusal) => Ok(vec![refusal.reply()]),
+            Err(refusal) => Ok(vec![Outcome::Reply(refusal.reply())]),
         };
         let _client_has_left = sender.send(replies);
     });
-    outcome.await.unwrap_or_else(|_| Ok(vec![Reply::error(CRASHED)]))
+    outcome.await.unwrap_or_else(|_| Ok(vec![Outcome::Reply(Reply::error(CRASHED))]))
 }
 
 /// Runs requests on the blocking pool until their view of expiry is final.
@@ -111,7 +113,7 @@ async fn read(
     mut point: ReadPoint,
     requests: Arc<[LogCommand]>,
     requesters: Attachments,
-) -> Result<Vec<Reply>, ReadError> {
+) -> Result<Outcomes, ReadError> {
     region.renew(&mut point);
     let (now_ms, mut give_up) = (point.now_ms, None);
     loop {
@@ -124,12 +126,11 @@ async fn read(
                 context.evaluator.read(&context.engine, (&region, &point), &requests, &requesters)
             })
         });
-        let Ok(ran) = ran.await else { return Ok(vec![Reply::error(CRASHED)]) };
+        let Ok(ran) = ran.await else { return Ok(vec![Outcome::Reply(Reply::error(CRASHED))]) };
         let (replies, expired_ms) = ran?;
         if region.check_expiry(&point, expired_ms).is_ok() {
-            for (request, reply) in requests.iter().zip(&replies) {
-                if let (LogCommand::Transaction(transaction), None) = (request, Reroute::of(reply))
-                {
+            for pair in requests.iter().zip(&replies) {
+                if let (LogCommand::Transaction(transaction), Outcome::Reply(_)) = pair {
                     context.evaluator.interests().use_up(region.id(), &transaction.watches);
                 }
             }

@@ -13,7 +13,9 @@ use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
 use neokv_engine::simulation::{self, Place};
 use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
-use neokv_raftstore::{Attachments, Caller, Consistency, Done, ProposeError, SplitMix64, delay_at};
+use neokv_raftstore::{
+    Attachments, Caller, Consistency, Done, Outcome, ProposeError, SplitMix64, delay_at,
+};
 use neokv_resp::{Protocol, Reply};
 use tokio::runtime::Handle;
 use tokio::task::JoinError;
@@ -200,7 +202,13 @@ async fn dispatch(
 impl Unencoded {
     fn reply_bytes(&self) -> u64 {
         match self {
-            Unencoded::Outcomes(outcomes) => outcomes.iter().flatten().map(reply_bytes).sum(),
+            Unencoded::Outcomes(outcomes) => {
+                let bytes = outcomes.iter().map(|outcome| match outcome {
+                    Outcome::Reply(reply) => reply_bytes(reply),
+                    Outcome::Misrouted | Outcome::Needs { .. } => 0,
+                });
+                bytes.sum()
+            }
             Unencoded::Attempt(Attempt::Served { reply, .. }, _) => reply_bytes(reply),
             _ => 0,
         }
@@ -298,7 +306,7 @@ async fn read(
         if bytes > head.reply_bytes {
             break;
         }
-        replies.push(Some(reply));
+        replies.push(Outcome::Reply(reply));
         // Others get their turn, however many there are.
         tokio::task::coop::consume_budget().await;
     }
@@ -314,11 +322,10 @@ async fn read_snapshot(
     let (origin, region) = (Origin::direct(namespace, protocol), region(context, id)?);
     let mut loaded = Loaded::of_forwarded_writes(context);
     if let Err(error) = loaded.requests(context, namespace, &requests).await {
-        return Ok(vec![Some(error.reply()); requests.len()]);
+        return Ok(vec![Outcome::Reply(error.reply()); requests.len()]);
     }
     let requesters = Attachments::new(requesters);
-    let replies = snapshot::run_here(context, (&region, epoch), origin, requests, requesters);
-    Ok(replies.await?.into_iter().map(Some).collect())
+    Ok(snapshot::run_here(context, (&region, epoch), origin, requests, requesters).await?)
 }
 
 /// Makes one attempt of a blocking command.
@@ -348,7 +355,7 @@ async fn write(
     let (region, count) = (region(context, head.region)?, arrived.len());
     let _share = match context.services.tenants().reserve_writes(head.namespace, &arrived) {
         Ok(share) => share,
-        Err(error) => return Ok(vec![Some(error.reply()); count]),
+        Err(error) => return Ok(vec![Outcome::Reply(error.reply()); count]),
     };
     let owner = context.services.databases.owner(head.namespace);
     let mut terms = Terms::unattended(Origin::direct(head.namespace, head.protocol));
@@ -373,7 +380,7 @@ async fn write(
     delay_at(Place::Forwarded).await;
     let done = match proposal.propose().await {
         Ok(progress) => progress.done,
-        Err(WriteError::Locked(_)) => return Ok(vec![Some(locked()); count]),
+        Err(WriteError::Locked(_)) => return Ok(vec![Outcome::Reply(locked()); count]),
         // A refusal would not carry the cause, and the proxy would try again.
         Err(WriteError::Region(error @ ProposeError::NotReady { .. }))
             if region.held_up_by().is_some() =>
@@ -387,13 +394,14 @@ async fn write(
         context.services.peers.acknowledged(owner).await;
     }
     let mut done = done.into_iter().map(|done| match done {
-        Done::Reply(reply) => Some(reply),
-        Done::Misrouted { .. } => None,
+        Done::Reply(reply) => Outcome::Reply(reply),
+        Done::Misrouted { .. } => Outcome::Misrouted,
+        Done::Needs { slot } => Outcome::Needs { slot },
     });
     // Up to the first one that has not been carried out, because the entry was full.
     let mut refused = checks.refused.into_iter().peekable();
     let outcomes = (0..count).map_while(|place| match refused.next_if(|it| it.place == place) {
-        Some(refused) => Some(Some(refused.error.reply())),
+        Some(refused) => Some(Outcome::Reply(refused.error.reply())),
         None => done.next(),
     });
     Ok(outcomes.collect())

@@ -14,7 +14,7 @@ use futures_util::future::BoxFuture;
 use neokv_encoding::region::Descriptor;
 use neokv_raftstore::Attachments;
 use neokv_raftstore::transport::{Transport, TransportError};
-use neokv_raftstore::{Done, Progress, ProposeError, ReadError};
+use neokv_raftstore::{Done, Outcome, Progress, ProposeError, ReadError};
 use neokv_resp::Reply;
 
 use super::{Origin, requests};
@@ -63,19 +63,23 @@ impl RemoteLeader {
         head: Head,
         commands: &[&Args],
     ) -> BoxFuture<'static, Result<Vec<Reply>, ReadError>> {
-        self.ask(region, head, Requests::new(commands.iter().map(Forwarded::Command)))
+        let asking = self.ask(region, head, Requests::new(commands.iter().map(Forwarded::Command)));
+        // A read is answered, or it is not among them.
+        Box::pin(
+            async move { Ok(asking.await?.into_iter().filter_map(Outcome::into_reply).collect()) },
+        )
     }
 
-    /// Has read-only transactions or scripts run there. Returns the replies to the first ones.
+    /// Has read-only transactions or scripts run there. Returns the outcomes of the first ones.
     pub(crate) fn run_read_only(
         &self,
         region: &Arc<Descriptor>,
         origin: Origin,
         requests: &[LogCommand],
         requesters: &Attachments,
-    ) -> BoxFuture<'static, Result<Vec<Reply>, ReadError>> {
+    ) -> BoxFuture<'static, Result<Outcomes, ReadError>> {
         let requests = requests::encode(requests, requesters, origin.namespace);
-        self.ask(region, Head::new(region, origin), requests)
+        Box::pin(self.ask(region, Head::new(region, origin), requests))
     }
 
     /// Asks whether the Region may be read there now, which is to say that it is served.
@@ -93,14 +97,11 @@ impl RemoteLeader {
         region: &Arc<Descriptor>,
         head: Head,
         requests: Requests,
-    ) -> BoxFuture<'static, Result<Vec<Reply>, ReadError>> {
+    ) -> impl Future<Output = Result<Outcomes, ReadError>> + use<> {
         let asking = self.ask_for(region, head, Body::Read(requests));
-        let (leader, region) = (self.clone(), Arc::clone(region));
-        Box::pin(async move {
-            let outcomes = outcomes(asking.await?).map_err(|it| leader.not_ready(&region, &it))?;
-            // A read is answered, or it is not among them.
-            Ok(outcomes.into_iter().flatten().collect())
-        })
+        let leader = self.clone();
+        let region = Arc::clone(region);
+        async move { outcomes(asking.await?).map_err(|error| leader.not_ready(&region, &error)) }
     }
 
     /// Makes a call that changes no data, and returns its response.
@@ -191,7 +192,7 @@ impl RemoteLeader {
         Box::pin(async move {
             let outcomes = match written(region.id, leader.follow(answer.await, &call).await)? {
                 Some(response) => outcomes(response).map_err(unknown)?,
-                None => vec![None; commands.len()],
+                None => vec![Outcome::Misrouted; commands.len()],
             };
             if outcomes.is_empty() || outcomes.len() > commands.len() {
                 let why =
@@ -200,10 +201,10 @@ impl RemoteLeader {
             }
             let mut left = commands.split_off(outcomes.len());
             left.append(&mut rest);
-            let done = commands.into_iter().zip(outcomes).map(|(command, reply)| match reply {
-                Some(reply) => Done::Reply(reply),
-                None => Done::Misrouted { command, descriptor: Arc::clone(&region) },
-            });
+            let done = commands
+                .into_iter()
+                .zip(outcomes)
+                .map(|(command, outcome)| Done::of(outcome, command, &region));
             Ok(Progress { done: done.collect(), rest: left })
         })
     }
@@ -345,7 +346,10 @@ mod tests {
             let answer = match store {
                 1 => return Box::pin(std::future::pending()),
                 2 => Response::refused(Refusal::NotLeader(Some(3))),
-                _ => Response::Results(Results::new(vec![Some(Reply::Ok)], Protocol::Resp3)),
+                _ => Response::Results(Results::new(
+                    vec![Outcome::Reply(Reply::Ok)],
+                    Protocol::Resp3,
+                )),
             };
             Box::pin(async move { Ok(answer.into_bytes()) })
         }

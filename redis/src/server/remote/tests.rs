@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::slot::{SlotRange, slot_of};
+use neokv_raftstore::Outcome;
 use neokv_raftstore::transport::{Endpoint, Message, TransportError};
 use neokv_resp::{Protocol, Reply};
 
@@ -377,7 +378,7 @@ async fn only_the_leader_answers_and_only_what_it_understands() {
     let answer = async |node: u64, kind: fn(Requests) -> Body, head: Head, line: &str| {
         outcomes(receive(node, request(kind, head, &[line])).await.unwrap())
     };
-    let ok = |reply| Ok(vec![Some(reply)]);
+    let ok = |reply| Ok(vec![Outcome::Reply(reply)]);
     assert_eq!(answer(leader, Body::Write, head, "SET a 1").await, ok(Reply::Ok));
     assert_eq!(answer(leader, Body::Read, head, "GET a").await, ok(Reply::bulk("1")));
 
@@ -390,11 +391,11 @@ async fn only_the_leader_answers_and_only_what_it_understands() {
     // Another reply has no room.
     let body = request(Body::Read, Head { reply_bytes: 150, ..head }, &["GET a"; 3]);
     let some = outcomes(receive(leader, body).await.unwrap());
-    assert_eq!(some, Ok(vec![Some(Reply::bulk("1")); 2]));
+    assert_eq!(some, Ok(vec![Outcome::Reply(Reply::bulk("1")); 2]));
     let mut old = head;
     old.epoch.version += 1;
     assert_eq!(answer(leader, Body::Read, old, "GET a").await, Err(Refusal::Changed));
-    assert_eq!(answer(leader, Body::Write, old, "SET a 3").await, Ok(vec![None]));
+    assert_eq!(answer(leader, Body::Write, old, "SET a 3").await, Ok(vec![Outcome::Misrouted]));
     assert_eq!(answer(leader, Body::Read, head, "GET a").await, ok(Reply::bulk("1")));
 
     for (body, expected) in [
@@ -431,11 +432,12 @@ async fn on_a_full_disk_only_what_may_need_more_of_it_is_refused() {
         let body = request(Body::Write, Head::new(&descriptor, origin), lines);
         outcomes(endpoint.receive(Message::command(1, body)).await.unwrap())
     };
-    assert_eq!(answer(&["SET a 1"]).await, Ok(vec![Some(Reply::Ok)]));
+    assert_eq!(answer(&["SET a 1"]).await, Ok(vec![Outcome::Reply(Reply::Ok)]));
     context.disk.measured(0);
     assert_eq!(answer(&["SET a 2", "INCR a"]).await, Err(Refusal::NoSpace));
     let outcomes = answer(&["SET a 2", "DEL a", "INCR a", "DEL a"]).await.unwrap();
-    let replies: Vec<String> = outcomes.iter().flatten().map(show).collect();
+    let replies: Vec<String> =
+        outcomes.into_iter().filter_map(Outcome::into_reply).map(|it| show(&it)).collect();
     assert!([0, 2].iter().all(|at| replies[*at].starts_with("OOM ")), "{replies:?}");
     assert_eq!([&replies[1], &replies[3]], ["1", "0"]);
     drop((endpoint, context));

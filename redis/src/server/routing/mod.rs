@@ -43,13 +43,13 @@ use neokv_resp::Reply;
 use self::destination::{Destination, descriptor_of};
 use self::refusals::{CROSSSLOT, moved, no_leader, not_served};
 pub use self::refusals::{NoRoute, changing, read_refused, write_refused};
-use self::scope::SlotSet;
 pub use super::driver::RouteWait;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Merge, Role, Scope};
 use crate::command::{Args, Command, Handler};
 use crate::peers::topology::{RegionInfo, Topology};
 use crate::server::Context;
+use crate::state::slots::SlotSet;
 
 /// Finds Regions for one connection. It remembers those that it has found, but only for a batch of
 /// commands, because Regions change.

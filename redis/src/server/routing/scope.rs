@@ -6,85 +6,24 @@
 //!
 //! A node that only follows is a replica, as in Redis Cluster: it reads the slots that it follows,
 //! and refuses a flush.
+//!
+//! A client calls one master after the other. A slot whose leader moves meanwhile, to a master that
+//! has had its call, would be covered by neither. So a flush and a scan also cover the slots that
+//! the node has just lost.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use neokv_encoding::slot::SlotRange;
+use tokio::sync::watch;
 
 use super::refusals::{NoRoute, no_leader, read_only};
 use crate::peers::topology::{RegionInfo, replicated_by};
 use crate::server::Context;
+use crate::state::slots::SlotSet;
 
-/// A set of slots: sorted ranges that neither overlap nor touch.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SlotSet(Vec<SlotRange>);
-
-impl SlotSet {
-    /// Every slot.
-    pub(crate) fn all() -> SlotSet {
-        SlotSet(vec![SlotRange::ALL])
-    }
-
-    pub(crate) fn ranges(&self) -> &[SlotRange] {
-        &self.0
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The first range that ends after `slot`.
-    fn range_from(&self, slot: u16) -> Option<&SlotRange> {
-        self.0.get(self.0.partition_point(|range| range.end <= slot))
-    }
-
-    /// The first slot of the set that is not below `slot`.
-    pub(crate) fn first_from(&self, slot: u16) -> Option<u16> {
-        self.range_from(slot).map(|range| range.start.max(slot))
-    }
-
-    pub(crate) fn contains(&self, slot: u16) -> bool {
-        self.first_from(slot) == Some(slot)
-    }
-
-    /// Whether the set has any of these slots.
-    pub(crate) fn overlaps(&self, slots: SlotRange) -> bool {
-        self.first_from(slots.start).is_some_and(|slot| slot < slots.end)
-    }
-
-    /// Whether the set has all of these slots.
-    pub(crate) fn covers(&self, slots: SlotRange) -> bool {
-        let range = self.range_from(slots.start);
-        range.is_some_and(|range| range.start <= slots.start && slots.end <= range.end)
-    }
-
-    pub(crate) fn insert(&mut self, mut slots: SlotRange) {
-        if slots.is_empty() || self.covers(slots) {
-            return;
-        }
-        let first = self.0.partition_point(|range| range.end < slots.start);
-        let last = self.0.partition_point(|range| range.start <= slots.end);
-        for range in self.0.drain(first..last) {
-            slots =
-                SlotRange { start: slots.start.min(range.start), end: slots.end.max(range.end) };
-        }
-        self.0.insert(first, slots);
-    }
-
-    pub(crate) fn remove(&mut self, slots: SlotRange) {
-        let parts = self.0.iter().flat_map(|range| {
-            let before = SlotRange { end: range.end.min(slots.start), ..*range };
-            [before, SlotRange { start: range.start.max(slots.end), ..*range }]
-        });
-        *self = parts.filter(|part| part.start < part.end).collect();
-    }
-}
-
-impl FromIterator<SlotRange> for SlotSet {
-    fn from_iter<I: IntoIterator<Item = SlotRange>>(ranges: I) -> SlotSet {
-        let mut set = SlotSet::default();
-        ranges.into_iter().for_each(|range| set.insert(range));
-        set
-    }
-}
+/// How often the node's leaderships are looked at.
+const LOOK: Duration = Duration::from_millis(50);
 
 /// Whether commands without keys cover the whole keyspace on this node.
 pub(crate) fn is_whole(context: &Context) -> bool {
@@ -105,7 +44,19 @@ pub(crate) fn slots(context: &Context) -> Result<SlotSet, NoRoute> {
     Ok(if led.is_empty() { replicated_slots(context, &regions) } else { led })
 }
 
-/// The slots that a flush covers now.
+/// The slots that a scan covers if it begins now: also those just lost. A scan
+/// may return a key twice, but must not miss one.
+///
+/// # Errors
+/// Those of [`slots`].
+pub(crate) fn scanned_slots(context: &Context) -> Result<SlotSet, NoRoute> {
+    let regions = context.topology.regions();
+    let mut slots = context.services.led_slots.and_lost(led_slots(&regions)?);
+    replicated_slots(context, &regions).ranges().iter().for_each(|range| slots.insert(*range));
+    Ok(slots)
+}
+
+/// The slots that a flush covers now: also those just lost.
 ///
 /// # Errors
 /// Those of [`slots`], and the refusal of a replica.
@@ -115,7 +66,10 @@ pub(crate) fn flushed_slots(context: &Context) -> Result<SlotSet, NoRoute> {
     }
     let regions = context.topology.regions();
     let led = led_slots(&regions)?;
-    if replicated_slots(context, &regions).is_empty() { Ok(led) } else { Err(read_only()) }
+    if !replicated_slots(context, &regions).is_empty() {
+        return Err(read_only());
+    }
+    Ok(context.services.led_slots.and_lost(led))
 }
 
 /// The slots that this node follows, if it leads none.
@@ -144,25 +98,30 @@ pub(crate) fn counted_slots(context: &Context) -> SlotSet {
     counted.map(|region| region.slots).collect()
 }
 
+/// Notes every change of the store's leaderships, until `stop` changes or its sender is gone.
+pub(crate) async fn watch_leaderships(context: Arc<Context>, mut stop: watch::Receiver<bool>) {
+    if is_whole(&context) {
+        return;
+    }
+    let mut seen = None;
+    while tokio::time::timeout(LOOK, stop.changed()).await.is_err() {
+        let generation = context.store.generation();
+        if seen.replace(generation) != Some(generation) {
+            let led = context.store.regions().into_iter().filter(|region| region.is_serving());
+            context
+                .services
+                .led_slots
+                .and_lost(led.map(|region| region.descriptor().slots).collect());
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn range(start: u16, end: u16) -> SlotRange {
         SlotRange { start, end }
-    }
-
-    #[test]
-    fn ranges_are_joined_and_cut() {
-        let mut set: SlotSet = [range(20, 30), range(0, 5), range(5, 10)].into_iter().collect();
-        assert_eq!(set.ranges(), [range(0, 10), range(20, 30)]);
-        assert_eq!([9, 10, 30].map(|slot| set.first_from(slot)), [Some(9), Some(20), None]);
-        assert!(set.overlaps(range(10, 21)) && !set.overlaps(range(10, 20)));
-        assert!(set.covers(range(20, 30)) && !set.covers(range(5, 25)));
-        set.insert(range(8, 22));
-        set.remove(range(3, 4));
-        set.remove(range(25, 40));
-        assert_eq!(set.ranges(), [range(0, 3), range(4, 25)]);
     }
 
     #[test]
@@ -180,7 +139,7 @@ mod tests {
         let beside = |leader, is_here| {
             led_slots(&[led.clone(), region(range(10, 16384), leader, is_here)]).ok()
         };
-        let own = Some(SlotSet(vec![range(0, 10)]));
+        let own = Some(SlotSet::from_iter([range(0, 10)]));
         assert_eq!(beside(Some(2), true), own);
         assert_eq!(beside(None, false), own, "its replicas are elsewhere");
         assert_eq!(beside(None, true), None);

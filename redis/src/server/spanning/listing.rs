@@ -164,7 +164,7 @@ impl Drop for Pin {
 async fn parse(response: Response) -> Outcome<(Reply, u64)> {
     let Response::Results(results) = response else { return Err(garbled()) };
     let parsed = neokv_raftstore::spawn_blocking(move || {
-        let reply = results.parse().ok()?.pop()??;
+        let reply = results.parse().ok()?.pop()?.into_reply()?;
         let bytes = reply_bytes(&reply);
         Some((reply, bytes))
     });

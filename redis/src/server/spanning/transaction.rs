@@ -57,7 +57,7 @@ use crate::peers::rpc::{Item, TakeStep};
 use crate::server::driver::Retry;
 use crate::server::routing::NoRoute;
 use crate::server::routing::refusals::abandoned;
-use crate::server::routing::scope::SlotSet;
+use crate::state::slots::SlotSet;
 
 /// The longest pause before another attempt.
 const MAX_BACKOFF: Duration = Duration::from_millis(250);

@@ -242,6 +242,38 @@ async fn a_flush_is_not_repeated_where_it_is_done() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn calls_to_each_master_cover_a_region_whose_leader_moves_in_between() {
+    let cluster = Cluster::open(2, Wires::Local, false).await;
+    // These have the slots of `key:0`, `key:1` and `key:3`.
+    cluster.create(1, SlotRange { start: 0, end: 5000 }, &[1]).await;
+    cluster.create(2, SlotRange { start: 5000, end: 10_000 }, &[1, 2]).await;
+    cluster.create(3, SlotRange { start: 10_000, end: 16_384 }, &[2]).await;
+    cluster.hand_over(2, 2).await;
+    let mut first = cluster.client(1).await;
+    let mut second = cluster.client(2).await;
+    second.check(&[("SET key:1 v", "OK"), ("SET key:3 v", "OK")]).await;
+    // The store looks at its leaderships this often.
+    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+
+    cluster.hand_over(2, 1).await;
+    second.check(&[("DBSIZE", "1")]).await;
+    let mut found = String::new();
+    let mut cursor = "0".to_owned();
+    loop {
+        let page = second.ask(&format!("SCAN {cursor}")).await;
+        cursor = page[1..].split(' ').next().unwrap().to_owned();
+        found += &page;
+        if cursor == "0" {
+            break;
+        }
+    }
+    assert!(found.contains("key:1") && found.contains("key:3"), "{found}");
+    second.check(&[("FLUSHALL", "OK")]).await;
+    first.check(&[("GET key:1", "nil")]).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_forwarded_write_ends_at_the_write_timeout() {
     let cluster = Cluster::open_with(2, Wires::Local, true, &["--write-timeout", "200ms"]).await;
     let cluster = cluster.divide().await;

@@ -81,7 +81,7 @@ fn with_replayer(
         let done = runtime.block_on(region.propose(*epoch, commands.collect()))?;
         let replies = done.into_iter().map(|done| match done {
             Done::Reply(reply) => Ok(reply),
-            Done::Misrouted { .. } => Err(moved().into()),
+            Done::Misrouted { .. } | Done::Needs { .. } => Err(moved().into()),
         });
         replies.collect::<Result<Vec<Reply>, Failure>>()
     };

@@ -26,7 +26,7 @@ use super::polls::{self, INTERVAL, Source, lagging};
 use crate::peers::rpc::Cursor;
 use crate::peers::topology::RegionInfo;
 use crate::server::Context;
-use crate::server::routing::scope::SlotSet;
+use crate::state::slots::SlotSet;
 
 /// The Regions whose changes come from one store.
 struct Feed<'c> {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::peers::rpc::{Body, ChangedKey, Changes, Cursor, PollChanges, Response, Slots};
 use crate::process::identity;
 use crate::server::Context;
-use crate::server::routing::scope::SlotSet;
+use crate::state::slots::SlotSet;
 
 /// The time between two checks.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);

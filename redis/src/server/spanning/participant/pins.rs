@@ -67,7 +67,8 @@ impl Local<'_> {
         let read = RegionRead::at(Arc::clone(&self.region), pin.point.clone(), namespace);
         let work = move || -> Result<_, ReadError> {
             let outcome = read.run_on(pin.rows.as_ref(), &context, handler, &words)?;
-            Ok(outcome.map(|reply| Results::new(vec![Some(reply)], protocol)))
+            Ok(outcome
+                .map(|reply| Results::new(vec![neokv_raftstore::Outcome::Reply(reply)], protocol)))
         };
         let ran = spawn_blocking(|| simulation::with_stalls(work)).await;
         let results = ran.or(Err(Failure::Refused(Refusal::NotReady)))??;
