@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use neokv_encoding::search::decode_strings;
 
-use crate::definition::{Definition, NO_SKIPPING};
+use crate::definition::Definition;
 use crate::error::{Result, invalid};
 use crate::words::Words;
 
@@ -18,7 +18,10 @@ impl Definition {
     pub fn altered(&self, words: &[Bytes]) -> Result<Definition> {
         let mut added = Words(words);
         if added.eat("SKIPINITIALSCAN") {
-            return invalid(NO_SKIPPING);
+            return invalid(
+                "SKIPINITIALSCAN is not supported in FT.ALTER, which indexes all keys again in \
+                 the background; leave it out",
+            );
         } else if !added.eat_schema_add() {
             return invalid("FT.ALTER takes SCHEMA ADD, and then the new fields");
         } else if added.is_empty() {

@@ -173,6 +173,7 @@ pub struct Definition {
     pub(crate) score: f64,
     /// The path of a document's own score.
     pub(crate) score_field: Option<String>,
+    skips_initial_scan: bool,
     /// Whether some of its fields follow SCHEMA ADD.
     is_altered: bool,
     pub(crate) language: Algorithm,
@@ -182,11 +183,6 @@ pub struct Definition {
     pub(crate) hints: Vec<String>,
     pub(crate) fields: Vec<Field>,
 }
-
-/// A replica may rebuild its index at any time, and cannot tell which keys are older than the
-/// definition. So replicas that skipped keys would find different documents.
-pub(crate) const NO_SKIPPING: &str = "SKIPINITIALSCAN is not supported, because existing keys are \
-    always indexed, in the background; leave it out, or give new documents a prefix of their own";
 
 impl Definition {
     /// Parses the arguments of FT.CREATE that follow the index's name.
@@ -205,6 +201,7 @@ impl Definition {
             filter: None,
             score: 1.0,
             score_field: None,
+            skips_initial_scan: false,
             is_altered: false,
             language: Algorithm::English,
             stop_words: None,
@@ -244,7 +241,7 @@ impl Definition {
             }
             "SCORE" => self.score = factor(words, option)?,
             "SCORE_FIELD" => self.score_field = Some(words.text(option)?.into()),
-            "SKIPINITIALSCAN" => return invalid(NO_SKIPPING),
+            "SKIPINITIALSCAN" => self.skips_initial_scan = true,
             "LANGUAGE" => self.language = language(words)?,
             "STOPWORDS" => {
                 let listed = words.counted(option)?.0.iter();
@@ -290,7 +287,15 @@ impl Definition {
 
     /// Whether it has an option that a store below format level 9 cannot decode.
     pub fn needs_level_9(&self) -> bool {
-        self.filter.is_some() || self.score_field.is_some() || self.is_altered
+        self.filter.is_some()
+            || self.score_field.is_some()
+            || self.skips_initial_scan
+            || self.is_altered
+    }
+
+    /// Whether the index may lack the keys that were last written before it was created.
+    pub fn skips_initial_scan(&self) -> bool {
+        self.skips_initial_scan
     }
 
     /// The type of its keys.

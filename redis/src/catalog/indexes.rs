@@ -42,10 +42,19 @@ pub(crate) struct Listed {
 }
 
 impl Listed {
+    pub(crate) fn new(name: String, definition: Definition) -> Listed {
+        let lineage = number(&name, &encode_strings(definition.prefixes()));
+        Listed { number: number(&name, definition.encoded()), name, lineage, definition }
+    }
+
     pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<Listed, CommandError> {
-        let definition = Definition::decode(bytes).map_err(refusal)?;
-        let lineage = number(name, &encode_strings(definition.prefixes()));
-        Ok(Listed { name: name.into(), number: number(name, bytes), lineage, definition })
+        Ok(Listed::new(name.into(), Definition::decode(bytes).map_err(refusal)?))
+    }
+
+    /// Enters a new index, unless an index or an alias has its name.
+    pub(crate) fn add_to(&self, catalog: &mut Catalog, namespace: u32) -> Result<(), CommandError> {
+        aliases::check_unused(catalog, namespace, &self.name)?;
+        add(catalog, (namespace, &self.name), &self.definition)
     }
 
     /// Whether the stores keep its rows by this catalog.
@@ -76,6 +85,8 @@ pub(crate) enum Task {
     Tags(Search, Vec<Bytes>),
     /// With the former definition, if that is still in use.
     Info(Option<Arc<Listed>>),
+    /// FT.CREATE with SKIPINITIALSCAN.
+    CreateEmpty,
     Alter(Vec<Bytes>),
     /// FT.DROPINDEX with DD.
     DropWithKeys,

@@ -1,5 +1,7 @@
 //! Commands that arrive inside something else: a transaction, a script or a proxy's request.
 
+use neokv_search::Definition;
+
 use crate::command::declare::{Flag, Role};
 use crate::command::{Args, Command, Handler, args, table};
 use crate::error::CommandError;
@@ -33,8 +35,13 @@ pub(crate) fn in_order(
         matches!(command.handler, Handler::Evaluated) && !command.has(Flag::ReadOnly);
     let deletes_documents =
         command.is(Role::DropsIndex) && args.get(2).is_some_and(|word| args::is(word, "DD"));
+    let skips_keys = command.is(Role::UsesIndexes)
+        && command.has(Flag::Write)
+        && Definition::parse(args::rest(args, 2)).is_ok_and(|it| it.skips_initial_scan());
     let why = if deletes_documents {
         "DD is not atomic"
+    } else if skips_keys {
+        "SKIPINITIALSCAN would also skip the later writes of the transaction"
     } else if follows_search && (command.is_write() || is_writing_script) {
         "the search before it would see this write; queue searches last"
     } else {

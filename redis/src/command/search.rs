@@ -143,17 +143,18 @@ fn create(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let definition = Definition::parse(args::rest(args, 2)).map_err(refusal)?;
     if definition.needs_level_9() && cx.host.services().level.get() < INDEX_OPTIONS {
         return Err(CommandError::custom(format!(
-            "ERR FILTER, SCORE_FIELD and SCHEMA ADD need format level \
+            "ERR FILTER, SCORE_FIELD, SKIPINITIALSCAN and SCHEMA ADD need format level \
              {INDEX_OPTIONS}; finish the upgrade with neoctl meta level"
         )));
     }
     check_paths(&definition)?;
     authorize(cx, args, &definition, true)?;
+    let index = Arc::new(Listed::new(name, definition));
+    if index.definition.skips_initial_scan() {
+        return leave(cx, index, Task::CreateEmpty);
+    }
     let namespace = cx.session.namespace();
-    catalog::change(cx, move |it| {
-        aliases::check_unused(it, namespace, &name)?;
-        indexes::add(it, (namespace, &name), &definition).map(|()| Reply::Ok)
-    })
+    catalog::change(cx, move |it| index.add_to(it, namespace).map(|()| Reply::Ok))
 }
 
 /// The name of a new index or alias.

@@ -92,6 +92,8 @@ fn every_store_of_a_cluster_finds_every_write_also_after_a_failover() {
     until("the index", || {
         ["OK", "Index already exists"].contains(&cluster.reply(0, CREATE).trim_start_matches('-'))
     });
+    let refusal = cluster.reply(0, "FT.CREATE late SKIPINITIALSCAN SCHEMA n NUMERIC");
+    assert!(refusal.contains("only on a standalone server"), "{refusal}");
     let expect = |cluster: &Scenario, count: usize| {
         for store in cluster.running() {
             until("a result", || {

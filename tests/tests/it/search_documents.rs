@@ -96,3 +96,45 @@ fn chunks_options_and_excerpts_work_through_commands() {
         ],
     );
 }
+
+#[test]
+fn an_index_that_skips_the_initial_scan_has_the_keys_written_since() {
+    let mut server = Server::neokv(&[]).unwrap();
+    let create = "FT.CREATE late SKIPINITIALSCAN SCHEMA n NUMERIC";
+    let late = "FT.SEARCH late * NOCONTENT SORTBY n";
+    check(
+        &mut server.connect().unwrap(),
+        &[
+            ("FT.CREATE all SCHEMA n NUMERIC", "OK"),
+            ("HSET skipped n 1", "1"),
+            ("HSET rewritten n 2", "1"),
+            ("MULTI", "OK"),
+            (
+                create,
+                "-ERR Command 'ft.create' not allowed inside a transaction: SKIPINITIALSCAN \
+                would also skip the later writes of the transaction",
+            ),
+            ("DISCARD", "OK"),
+            (create, "OK"),
+            (late, "[0]"),
+            ("HSET rewritten other 1", "1"),
+            ("HSET new n 3", "1"),
+            (create, "-Index already exists"),
+            ("FT.CREATE all SKIPINITIALSCAN SCHEMA n NUMERIC", "-Index already exists"),
+            (late, r#"[2 "rewritten" "new"]"#),
+            ("FT.SEARCH all * LIMIT 0 0", "[3]"),
+        ],
+    );
+    server.terminate().unwrap();
+    let verified = crate::search::neoctl(&format!("--dir {} verify", server.data().display()));
+    assert!(verified.contains(" 5  indexed"), "{verified}");
+    server.restart().unwrap();
+    check(
+        &mut server.connect().unwrap(),
+        &[
+            (late, r#"[2 "rewritten" "new"]"#),
+            ("FT.ALTER late SCHEMA ADD other NUMERIC", "OK"),
+            ("FT.SEARCH late '@n:[1 1] -@other:[1 1]' NOCONTENT", r#"[1 "skipped"]"#),
+        ],
+    );
+}

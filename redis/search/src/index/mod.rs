@@ -58,14 +58,27 @@ impl Index {
     /// Creates an index. All its slots are stale, so it needs a [`backfill`](Index::backfill). The
     /// namespace and the number tell its rows from those of other indexes.
     pub fn create(
+        id: (u32, u64),
+        definition: Definition,
+        cache: &Arc<Cache>,
+        batch: &Batch<'_>,
+    ) -> Index {
+        let mut index = Index::create_empty(id, definition, cache, batch);
+        index.mark_stale(0..neokv_encoding::slot::SLOTS, batch);
+        index
+    }
+
+    /// Creates an index that needs no backfill. It gets only the keys that are
+    /// [updated](Index::update) from now on.
+    pub fn create_empty(
         (namespace, number): (u32, u64),
         definition: Definition,
         cache: &Arc<Cache>,
         batch: &Batch<'_>,
     ) -> Index {
-        let mut index = Index::new(IndexId { namespace, number }, definition, cache);
+        let index = Index::new(IndexId { namespace, number }, definition, cache);
         batch.set(index.keys.of(Kind::Definition, &[]), Some(index.definition.encoded().to_vec()));
-        index.mark_stale(0..neokv_encoding::slot::SLOTS, batch);
+        index.save_header(batch);
         index
     }
 

@@ -62,6 +62,10 @@ impl Index {
         if self.tally(rows, report)? != expected {
             report("its postings do not agree with the entries of its documents".into());
         }
+        if self.definition.skips_initial_scan() {
+            // Nothing tells a skipped key from one that is missing.
+            return Ok(());
+        }
         let mut check = |key: &[u8]| {
             let is_absent = is_current(key) && rows.get(&self.keys.of(Kind::Key, key))?.is_none();
             if is_absent && self.read_valid(key, documents)?.is_some() {

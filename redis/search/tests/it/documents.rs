@@ -119,12 +119,10 @@ fn a_document_enters_a_filter_again_without_a_write() {
 }
 
 #[test]
-fn existing_keys_cannot_be_skipped() {
-    let refusal = Definition::parse(&words("SKIPINITIALSCAN SCHEMA t TEXT")).err().unwrap();
-    assert!(refusal.to_string().contains("always indexed"), "{refusal}");
+fn an_alteration_cannot_skip_keys() {
     let known = Definition::parse(&words("SCHEMA t TEXT")).unwrap();
     let refusal = known.altered(&words("SKIPINITIALSCAN SCHEMA ADD u TAG")).err().unwrap();
-    assert!(refusal.to_string().contains("always indexed"), "{refusal}");
+    assert!(refusal.to_string().contains("indexes all keys again"), "{refusal}");
 }
 
 #[test]
@@ -169,7 +167,7 @@ fn a_score_in_json_is_a_number() {
 #[test]
 fn the_new_options_need_level_9() {
     let parse = |options: &str| Definition::parse(&words(&format!("{options} SCHEMA t TEXT")));
-    for options in ["FILTER @t", "SCORE_FIELD s"] {
+    for options in ["FILTER @t", "SCORE_FIELD s", "SKIPINITIALSCAN"] {
         let stored = Definition::decode(parse(options).unwrap().encoded()).unwrap();
         assert!(stored.needs_level_9(), "{options}");
     }

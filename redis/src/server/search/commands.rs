@@ -14,6 +14,7 @@ use super::alteration;
 use super::coordinator::collect;
 use super::documents;
 use super::part;
+use super::skipping;
 use crate::catalog::aliases;
 use crate::catalog::indexes::{self, Job, Listed, Task, refusal};
 use crate::command::{CommandResult, audit, catalog};
@@ -58,7 +59,9 @@ impl Request {
     /// Runs a job. `None` if it only reads, and its definition has left the catalog meanwhile.
     pub(crate) async fn run_unless_replaced(self, job: Job) -> Option<CommandResult> {
         let read = match &job.task {
-            Task::Alter(_) | Task::DropWithKeys => return Some(self.run(job).await),
+            Task::CreateEmpty | Task::Alter(_) | Task::DropWithKeys => {
+                return Some(self.run(job).await);
+            }
             Task::Info(former) => [Some(Arc::clone(&job.index)), former.clone()],
             _ => [Some(Arc::clone(&job.index)), None],
         };
@@ -106,9 +109,10 @@ impl Request {
                 neokv_raftstore::spawn_blocking(merge).await.map_err(crashed)?
             }
             Task::Info(former) => self.info(&index, former.as_deref()).await,
+            Task::CreateEmpty => skipping::create(&self.context, self.actor, index).await,
             Task::Alter(words) => alteration::start(&self.context, self.actor, index, words).await,
             Task::DropWithKeys => {
-                documents::delete_all(&self.context, (self.namespace, index.number)).await?;
+                documents::delete_all(&self.context, self.namespace, &index).await?;
                 let owner = self.actor.namespace.unwrap_or_default();
                 let edit = move |it: &mut _| indexes::remove(it, owner, &index).map(|()| Reply::Ok);
                 Ok(catalog::audited(&*self.context, self.actor, edit).await?)

@@ -65,12 +65,21 @@ fn replace(
         let cache = &context.services.indexes.cache;
         indexes.insert(*id, Arc::new(Index::create(*id, definition, cache, &batch)));
     }
+    store(engine, &indexes, &batch)?;
+    Ok(Arc::new(indexes))
+}
+
+/// Follows the keys of these indexes, and then writes the first rows of the new ones.
+pub(super) fn store(
+    engine: &Engine,
+    indexes: &BTreeMap<IndexId, Arc<Index>>,
+    batch: &Batch<'_>,
+) -> Result<()> {
     let prefixes = indexes.iter().flat_map(|((namespace, _), index)| {
         index.definition().prefixes().iter().map(|prefix| (*namespace, prefix.to_vec()))
     });
     engine.follow(prefixes.collect()).map_err(storage)?;
-    source::write(engine, &batch)?;
-    Ok(Arc::new(indexes))
+    source::write(engine, batch)
 }
 
 fn open_stored(context: &Context) -> Result<IndexMap> {

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::coordinator::collect;
 use super::part::KEYS_PER_PAGE;
+use crate::catalog::indexes::Listed;
 use crate::command::table;
 use crate::error::CommandError;
 use crate::machine::LogCommand;
@@ -30,8 +31,12 @@ use crate::state::search::IndexId;
 const MAX_LISTED_BYTES: usize = 256 << 20;
 
 /// Deletes them all. After an error the index has the others.
-pub(super) async fn delete_all(context: &Arc<Context>, index: IndexId) -> Result<(), CommandError> {
-    let (namespace, _) = index;
+pub(super) async fn delete_all(
+    context: &Arc<Context>,
+    namespace: u32,
+    listed: &Listed,
+) -> Result<(), CommandError> {
+    let index = (namespace, listed.number);
     let mut memory =
         context.clients.budget.reservation(context.services.databases.owner(namespace));
     let mut keys = Vec::new();
@@ -52,7 +57,9 @@ pub(super) async fn delete_all(context: &Arc<Context>, index: IndexId) -> Result
             bytes = 0;
         }
     }
-    let _neglect = context.services.indexes.neglect(index);
+    // After a failure a neglected index is backfilled, and a retry would delete skipped keys too.
+    let may_neglect = !listed.definition.skips_initial_scan();
+    let _neglect = may_neglect.then(|| context.services.indexes.neglect(index));
     delete(context, namespace, keys).await
 }
 

@@ -17,10 +17,12 @@
 //! | [`documents`] | deletes the documents of an index that is dropped |
 //! | [`commands`] | turns their parts into replies |
 //! | [`alteration`] | FT.ALTER: replaces a schema once the new one is backfilled |
+//! | [`skipping`] | SKIPINITIALSCAN: creates an index without a backfill |
 //! | [`verify`] | checks the indexes of a directory |
 //!
 //! **Invariant:** in every state, also after a crash, a key with an index's prefix is indexed as it
-//! is stored, or is in the queue, in the backlog or in a stale slot.
+//! is stored, or is in the queue, in the backlog or in a stale slot. Only SKIPINITIALSCAN exempts
+//! the keys that were last written before their index was created.
 
 mod alteration;
 pub(crate) mod commands;
@@ -30,6 +32,7 @@ mod documents;
 pub(crate) mod indexer;
 pub(crate) mod part;
 mod pass;
+mod skipping;
 mod source;
 pub(super) mod verify;
 
