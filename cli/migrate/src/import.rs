@@ -125,6 +125,7 @@ impl Job {
         let options = &self.options;
         let mut sender = Sender::new(stores);
         sender.probe(0)?;
+        sender.check_level()?;
         let existing = self.check_target(stores, lister)?;
         if matches!(self.input, Input::File(..)) {
             let databases = self.read(None, existing, io)?.databases;

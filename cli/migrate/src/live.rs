@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_encoding::slot::slot_of;
 use neokv_inspect::show;
 use neokv_rdb::{Dump, KeyHead};
 use neokv_redis::command::table;
@@ -104,10 +105,10 @@ impl Live {
     pub(crate) fn copy(&self, loader: &mut Loader<'_, '_>) -> Result<(), MigrateError> {
         let address = self.url.address();
         if !self.is_cluster(&address)? {
-            return self.copy_servers(&[address.as_str()].into(), loader);
+            return self.copy_servers(&SlotMap::new(vec![address]), loader);
         }
         let slots = self.cluster_slots(&address)?;
-        self.copy_servers(&slots.addresses().iter().map(String::as_str).collect(), loader)?;
+        self.copy_servers(&slots, loader)?;
         if self.cluster_slots(&address)? != slots {
             return Err(failed(&address, "slots moved during the copy, so keys may be missing"));
         }
@@ -184,19 +185,25 @@ impl Live {
     /// Copies each server in turn, and notes those that have taken writes by the end.
     fn copy_servers(
         &self,
-        addresses: &BTreeSet<&str>,
+        slots: &SlotMap,
         loader: &mut Loader<'_, '_>,
     ) -> Result<(), MigrateError> {
+        let addresses = BTreeSet::from_iter(slots.addresses());
         let before: Vec<_> = addresses.iter().map(|address| self.write_calls(address)).collect();
-        addresses.iter().try_for_each(|address| self.copy_server(address, loader))?;
+        addresses.iter().try_for_each(|address| self.copy_server(address, slots, loader))?;
         for (address, before) in addresses.iter().zip(before) {
-            if before.zip(self.write_calls(address)).is_none_or(|(before, now)| before == now) {
-                continue;
-            }
+            let finding = match before.zip(self.write_calls(address)) {
+                Some((before, now)) if before == now => continue,
+                Some(_) => format!("{address} took writes during the copy"),
+                None => format!(
+                    "{address} shows no INFO commandstats, so it may have taken writes during the \
+                     copy"
+                ),
+            };
             if loader.options.allow_busy || loader.options.is_dry_run {
-                loader.status.note(&format!("{address} took writes during the copy"));
+                loader.status.note(&finding);
             } else {
-                loader.counts.written_meanwhile.push((*address).to_owned());
+                loader.counts.written_meanwhile.push(finding);
             }
         }
         Ok(())
@@ -205,6 +212,10 @@ impl Live {
     /// How many write commands a server has run, if it tells.
     fn write_calls(&self, address: &str) -> Option<u64> {
         let statistics = self.open(address).ok()?.info("commandstats").ok()?;
+        if !statistics.contains("cmdstat_") {
+            // It has run at least our own INFO.
+            return None;
+        }
         let calls = statistics.lines().filter_map(|line| {
             let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
             let words: Vec<Bytes> = name.split('|').map(|it| it.to_owned().into()).collect();
@@ -214,7 +225,12 @@ impl Live {
         Some(calls.fold(0, u64::saturating_add))
     }
 
-    fn copy_server(&self, address: &str, loader: &mut Loader<'_, '_>) -> Result<(), MigrateError> {
+    fn copy_server(
+        &self,
+        address: &str,
+        slots: &SlotMap,
+        loader: &mut Loader<'_, '_>,
+    ) -> Result<(), MigrateError> {
         let mut server = self.open(address)?;
         server.check(loader)?;
         if !loader.options.scan && !server.is_kvrocks() {
@@ -230,7 +246,7 @@ impl Live {
         }
         self.copy_indexes(address, false, loader)?;
         let mut server = self.open(address)?;
-        server.scan(loader)?;
+        server.scan(slots, loader)?;
         // A replica may have lost its master meanwhile, and may have been emptied for a resync.
         if loader.options.allow_stale { Ok(()) } else { server.check(loader) }
     }
@@ -332,7 +348,7 @@ impl Server<'_> {
         Err(String::from_utf8_lossy(&line).trim_start_matches('-').trim_end().to_owned())
     }
 
-    fn scan(&mut self, loader: &mut Loader<'_, '_>) -> Result<(), MigrateError> {
+    fn scan(&mut self, slots: &SlotMap, loader: &mut Loader<'_, '_>) -> Result<(), MigrateError> {
         // A server that refuses this command cannot tell of its functions in any other way.
         for (name, source) in self.libraries()?.unwrap_or_default() {
             loader.library(name, Some(&source), self.address)?;
@@ -343,7 +359,7 @@ impl Server<'_> {
         databases.extend(self.info("keyspace")?.lines().filter_map(database_size));
         for (database, keys) in databases {
             if loader.is_selected(database) {
-                self.scan_database(database, is_kvrocks, loader)?;
+                self.scan_database(database, is_kvrocks, slots, loader)?;
             } else {
                 loader.counts.other_databases = loader.counts.other_databases.saturating_add(keys);
             }
@@ -356,6 +372,7 @@ impl Server<'_> {
         &mut self,
         database: u64,
         is_kvrocks: bool,
+        slots: &SlotMap,
         loader: &mut Loader<'_, '_>,
     ) -> Result<(), MigrateError> {
         if database != 0 {
@@ -365,8 +382,10 @@ impl Server<'_> {
         loop {
             let reply = self.call(&["SCAN", &cursor, "COUNT", SCAN_COUNT])?;
             let page = scan_page(&reply);
-            let (next, names) =
+            let (next, mut names) =
                 page.ok_or_else(|| failed(self.address, "unexpected reply to SCAN"))?;
+            // A NeoKV store also lists the keys of slots that it has just lost.
+            names.retain(|name| slots.address(slots.owner(slot_of(name))) == Some(self.address));
             // PEXPIRETIME is exact, but an older server lacks it, and a user may be denied it.
             if let (None, Some(name)) = (has_deadlines, names.first()) {
                 let reply = self.connection.call(&[b"PEXPIRETIME".as_slice(), name.as_ref()]);

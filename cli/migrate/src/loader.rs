@@ -76,7 +76,8 @@ pub struct Counts {
     pub(crate) seen_indexes: BTreeSet<Bytes>,
     /// Whether the indexes are known from FT.INFO or another master, and not from this snapshot.
     pub(crate) has_index_list: bool,
-    /// The servers that took writes during their copy, unless `--allow-busy` accepts that.
+    /// A sentence for each server that may have taken writes during its copy, unless
+    /// `--allow-busy` accepts that.
     pub written_meanwhile: Vec<String>,
     /// The databases of the target that have got keys.
     pub databases: BTreeSet<u64>,

@@ -11,7 +11,6 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use neokv_encoding::level::FLOOR;
 use neokv_encoding::slot::SLOTS;
 use neokv_redis::command::import::{CONFLICT, MORE, SPLIT};
 use neokv_resp::client::{Value, encode_command};
@@ -132,7 +131,7 @@ impl<'a> Target<'a> {
 
     /// Reads the position keys, up to the first that is missing.
     pub(crate) fn read(&mut self) -> Result<(), MigrateError> {
-        self.check_level()?;
+        self.sender.check_level()?;
         // A running import may join two ranges meanwhile, so a key must be missing twice.
         let mut missing = 0;
         loop {
@@ -140,23 +139,6 @@ impl<'a> Target<'a> {
             if end == SLOTS || end == std::mem::replace(&mut missing, end) {
                 return Ok(());
             }
-        }
-    }
-
-    /// Refuses a server of an earlier release at a level that applies some writes differently.
-    fn check_level(&mut self) -> Result<(), MigrateError> {
-        let info = self.call(0, &[b"INFO", b"raft"])?;
-        let mut lines = info.as_text().unwrap_or_default().lines();
-        let level = lines.find_map(|line| line.strip_prefix("raft_format_level:")?.parse().ok());
-        match level {
-            Some(level @ ..FLOOR) => Err(MigrateError::Failed {
-                code: ErrorKind::Redis,
-                what: "the target is too old for this neoctl",
-                place: "the target".to_owned(),
-                why: format!("it is at format level {level}, and an import needs {FLOOR}"),
-                hint: "upgrade it first; see docs/upgrading.md",
-            }),
-            _ => Ok(()),
         }
     }
 

@@ -181,6 +181,7 @@ impl Comparison<Export<'_, '_, '_>> {
         if !is_dry_run {
             exporter.load_indexes(catalog)?;
         }
+        exporter.await_indexing(catalog)?;
         for name in exporter.missing_indexes(catalog)? {
             self.found.differences.insert((0, name.to_vec()), Difference::Index);
         }

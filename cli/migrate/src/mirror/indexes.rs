@@ -1,18 +1,23 @@
 //! Keeping the target's search indexes equal to those in the source's catalog.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use neokv_encoding::catalog::Catalog;
 use neokv_inspect::show;
 
 use super::exporter::Exporter;
-use super::halt::{Result, failed};
+use super::halt::{Result, failed, not_cut_over};
 use super::nodes::Nodes;
 use crate::error::MigrateError;
 use crate::redis::Connection;
 use crate::search::server::{Server as _, is_forbidden};
 use crate::search::{self, Index};
+
+/// How long a cut-over waits for the target's indexes, and how often it asks.
+const INDEXING_WAIT: Duration = Duration::from_secs(2);
+const INDEXING_POLL: Duration = Duration::from_millis(50);
 
 impl Exporter<'_, '_> {
     /// Creates, replaces and drops the target's indexes, if those of the source have changed.
@@ -75,6 +80,29 @@ impl Exporter<'_, '_> {
             }
         }
         Ok(missing)
+    }
+
+    /// Waits a little for the indexes that a Redis still builds, because it would give partial
+    /// results. A NeoKV makes such searches wait.
+    pub(super) fn await_indexing(&mut self, catalog: &Catalog) -> Result<()> {
+        if self.target.nodes.is_neokv {
+            return Ok(());
+        }
+        let end = Instant::now() + INDEXING_WAIT;
+        for index in search::catalog::indexes(catalog, self.scope.namespace) {
+            for master in masters(&self.target.nodes) {
+                while self.target.nodes.connection((master, 0), 0)?.is_indexing(&index.name)? {
+                    if Instant::now() >= end {
+                        let what = "the target's searches would give partial results";
+                        let why = format!("it is still building {}", index.in_words());
+                        let hint = "repeat the cut-over once its FT.INFO shows indexing 0";
+                        return Err(not_cut_over(what, &self.target.nodes.place, why, hint));
+                    }
+                    std::thread::sleep(INDEXING_POLL);
+                }
+            }
+        }
+        Ok(())
     }
 }
 

@@ -58,7 +58,11 @@ impl Change {
 
     /// Applies the command, in a form that has the same result if it is repeated.
     pub(crate) fn apply(self, words: &[Bytes], target: &mut impl Server) -> Answer {
-        match (self, words.get(1..).unwrap_or_default()) {
+        let arguments = match self {
+            Change::Create | Change::Alter => without_skipping(words),
+            _ => words.get(1..).unwrap_or_default().to_vec(),
+        };
+        match (self, &arguments[..]) {
             // The source had no index of this name, so that of the target is out of date.
             (Change::Create, [name, definition @ ..]) => {
                 if let Err(why) = self.check(words) {
@@ -80,4 +84,16 @@ impl Change {
             _ => Ok(Err("wrong number of arguments".to_owned())),
         }
     }
+}
+
+/// The arguments of a command, without SKIPINITIALSCAN. A snapshot loses that option too, and a
+/// cluster would refuse it.
+fn without_skipping(words: &[Bytes]) -> Vec<Bytes> {
+    let mut arguments = words.get(1..).unwrap_or_default().to_vec();
+    let after_name = arguments.iter().enumerate().skip(1);
+    let mut options = after_name.take_while(|(_, word)| !word.eq_ignore_ascii_case(b"SCHEMA"));
+    if let Some((at, _)) = options.find(|(_, word)| word.eq_ignore_ascii_case(b"SKIPINITIALSCAN")) {
+        arguments.remove(at);
+    }
+    arguments
 }

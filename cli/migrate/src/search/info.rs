@@ -94,6 +94,11 @@ pub(super) fn name(reply: &Value) -> Option<Bytes> {
     Entries::of(reply).word("index_name")
 }
 
+/// Whether the index is still taking in the keys that it found.
+pub(super) fn is_indexing(reply: &Value) -> bool {
+    Entries::of(reply).number("indexing").is_some_and(|flag| flag != 0.0)
+}
+
 pub(super) fn product(reply: &Value) -> Product {
     let info = Entries::of(reply);
     if info.get("backfill_in_progress").is_some() {

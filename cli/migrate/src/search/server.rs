@@ -101,6 +101,12 @@ pub(crate) trait Server {
         Ok(reply.is_ok_and(|reply| info::name(&reply).as_ref() == Some(index)))
     }
 
+    /// Whether an index exists, and is not complete yet.
+    fn is_indexing(&mut self, name: &Bytes) -> Result<bool, MigrateError> {
+        let reply = self.ask("FT.INFO", std::slice::from_ref(name))?;
+        Ok(reply.is_ok_and(|reply| info::is_indexing(&reply)))
+    }
+
     /// Whether it has this index, under all its aliases.
     fn has_index(&mut self, index: &Index) -> Result<bool, MigrateError> {
         let found = self.describe(index.name.clone())?;

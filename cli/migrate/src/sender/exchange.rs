@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use neokv_encoding::level::FLOOR;
 use neokv_resp::client::Value;
 
 use super::{AGAIN, MIN_REPLY_TIMEOUT, RETRY_INTERVAL, Sender, TEMPORARY, is_pushback};
@@ -20,6 +21,23 @@ impl Sender<'_> {
     pub(crate) fn call_any(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, MigrateError> {
         let patience = self.stores.timeout().max(MIN_REPLY_TIMEOUT);
         Ok(self.exchange(&[(0, redis::encode(words))], patience)?.pop().unwrap_or(Value::Nil))
+    }
+
+    /// Refuses a server of an earlier release at a level that applies some writes differently.
+    pub(crate) fn check_level(&mut self) -> Result<(), MigrateError> {
+        let info = self.call_any(&["INFO", "raft"])?;
+        let mut lines = info.as_text().unwrap_or_default().lines();
+        let level = lines.find_map(|line| line.strip_prefix("raft_format_level:")?.parse().ok());
+        match level {
+            Some(level @ ..FLOOR) => Err(MigrateError::Failed {
+                code: ErrorKind::Redis,
+                what: "the target is too old for this neoctl",
+                place: "the target".to_owned(),
+                why: format!("it is at format level {level}, and an import needs {FLOOR}"),
+                hint: "upgrade it first; see docs/upgrading.md",
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// Sends requests to their leaders at the same time, and returns their replies, lasting errors

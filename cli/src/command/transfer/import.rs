@@ -138,9 +138,9 @@ impl Answer for Imported {
     }
 
     fn problems(&self) -> Vec<String> {
-        let problem = |address| {
+        let problem = |finding| {
             format!(
-                "{address} took writes during the copy, which may lack them; stop its writers and \
+                "{finding}, which may lack them; stop its writers and \
                  import again with --replace, or use --follow (--allow-busy accepts that)"
             )
         };

@@ -4,6 +4,8 @@
 
 use std::io::Read as _;
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::BytesMut;
 use neokv_resp::client::{decode, encode_command, encode_value};
@@ -175,9 +177,9 @@ fn replicated_changes_of_indexes_are_applied() {
         "FLUSHALL",
         "FT._CREATEIFNX old SCHEMA a TAG",
         "FT._ALIASADDIFNX shelf old",
-        "_FT._CREATEIFNX books PREFIX 1 book: SCHEMA title TEXT",
         BOOK,
-        "_FT._ALTERIFNX books SCHEMA ADD year NUMERIC",
+        "_FT._CREATEIFNX books SKIPINITIALSCAN PREFIX 1 book: SCHEMA title TEXT",
+        "_FT._ALTERIFNX books SKIPINITIALSCAN SCHEMA ADD year NUMERIC",
         // As after a kill.
         "_FT._ALTERIFNX books SCHEMA ADD year NUMERIC",
         "_FT.ALIASUPDATE shelf books",
@@ -386,6 +388,64 @@ fn an_export_keeps_the_indexes_of_its_target_equal() {
     assert_eq!(named_differences(&source, &dry_run), ["books index"]);
     succeed(&source, &[&export[..], &["--cut-over", "-w"]].concat());
     assert_eq!(definition(&target, "shelf"), definition(&source, "books"));
+}
+
+#[test]
+fn an_export_is_not_cut_over_while_the_target_builds_an_index() {
+    static IS_INDEXING: AtomicBool = AtomicBool::new(false);
+    let source = neokv_with(&[JOURNAL, BOOK, BOOKS]);
+    let redis = redis_with(&[], &[]);
+    let module = neokv(&[]);
+    let target = front_with(&redis, &module, |line, _| {
+        let is_asked = line == "FT.INFO books" && IS_INDEXING.load(Ordering::Relaxed);
+        is_asked.then_some("*4\r\n+index_name\r\n+books\r\n+indexing\r\n:1\r\n")
+    });
+    let export = ["export", "--to", &target];
+    drop(following(&source, &export));
+    let cut_over = [&export[..], &["--cut-over", "-w"]].concat();
+    IS_INDEXING.store(true, Ordering::Relaxed);
+    let said = fail(&source, &cut_over, 6);
+    assert!(said.contains("still building search index \"books\""), "{said}");
+    IS_INDEXING.store(false, Ordering::Relaxed);
+    assert_eq!(succeed(&source, &cut_over).0["is_cut_over"], true);
+}
+
+#[test]
+fn a_source_that_hides_its_statistics_may_have_taken_writes() {
+    let redis = redis_with(&[], &[&["SET a 1"]]);
+    let module = neokv(&[]);
+    let hide = |line: &str, _: &str| (line == "INFO commandstats").then_some("$0\r\n\r\n");
+    let from = front_with(&redis, &module, hide);
+    let target = neokv(&[]);
+    let import = ["import", "--from", &from, "--scan", "-w", "--replace", "--allow-busy"];
+    assert_eq!(neoctl(&target, &import[..6]).output().unwrap().status.code(), Some(5));
+    assert!(succeed(&target, &import).1.contains("may have taken writes"));
+}
+
+#[test]
+fn keys_that_a_master_lists_for_another_are_left_to_that_one() {
+    // It has the slots up to 8191, and also lists `a`, of slot 15495.
+    static SLOTS: OnceLock<String> = OnceLock::new();
+    fn as_cluster(line: &str) -> Option<&'static str> {
+        match line {
+            "INFO cluster" => Some("$17\r\ncluster_enabled:1\r\n"),
+            "CLUSTER SLOTS" => SLOTS.get().map(String::as_str),
+            _ => None,
+        }
+    }
+    let module = neokv(&[]);
+    let former = redis_with(&[], &[&["SET a stale", "SET b 1"]]);
+    let present = redis_with(&[], &[&["SET a 1"]]);
+    let urls = [&former, &present].map(|it| front_with(it, &module, |line, _| as_cluster(line)));
+    let ranges = [(0, 8191), (8192, 16383)].into_iter().zip(&urls).map(|((first, last), url)| {
+        let port = url.rsplit(':').next().unwrap();
+        format!("*3\r\n:{first}\r\n:{last}\r\n*2\r\n+127.0.0.1\r\n:{port}\r\n")
+    });
+    SLOTS.set(format!("*2\r\n{}", String::from_iter(ranges))).unwrap();
+    let target = neokv(&[]);
+    let (answer, _) = succeed(&target, &["import", "--from", &urls[0], "--scan", "-w"]);
+    assert_eq!(answer["keys"], 2);
+    check(&mut target.connect().unwrap(), &[("MGET a b", r#"["1" "1"]"#)]);
 }
 
 #[test]
