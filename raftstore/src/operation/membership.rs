@@ -1,8 +1,8 @@
 //! Other peers for a Region: a learner joins, learners become voters, peers leave.
 //!
 //! ```text
-//!   propose      the leader, for the conf_ver that the caller saw; Raft makes one entry of a new
-//!                learner and two of new voters (joint consensus)
+//!   propose      the leader, for the conf_ver that the caller saw; Raft makes one entry if every
+//!                old quorum meets every new one, and otherwise two (joint consensus)
 //!   apply        the descriptor's peers follow the entry's configuration, conf_ver grows by one
 //!   on applied   a replica that is no longer a peer is removed from its store
 //! ```

@@ -25,7 +25,6 @@
 //! | a leader that was paused takes old answers for new ones | stale read | `a_success_is_not_told_while_an_append_without_entries_follows`, `a_paused_leader_takes_no_old_answer_for_a_new_read` |
 //! | a voter confirms a leader after it has voted for the next | stale read | `a_candidate_and_its_voter_stop_confirming_in_a_transfer_and_after_a_restart` |
 //! | a read is confirmed by a quorum of former voters | stale read | `both_halves_of_a_joint_configuration_confirm_as_soon_as_it_is_appended`, `a_leader_that_leaves_the_voters_does_not_count_itself` |
-//! | an append of an old term carries a later commit position | replicas differ | `an_old_append_with_a_later_commit_position_applies_no_overwritten_entry`, `an_append_leaves_without_the_commit_position_of_a_later_term` |
 //! | a skipped snapshot is acknowledged before the log is synced | lost write | `a_skipped_snapshot_is_acknowledged_only_after_the_log_is_synced` |
 //! | a late vote request of a transfer overrides a lease | stale read | `a_late_vote_request_of_a_transfer_does_not_override_the_next_lease`, `a_leader_does_not_resume_its_term_after_a_restart` |
 //! | a change of voters leaves no majority that lives | no service | `voters_silent` |

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_raftstore::transport::MessageKind::{Append, Confirm, Heartbeat, ReadIndex, Vote};
 use neokv_raftstore::transport::stepped::WaitingMessage;
 use neokv_raftstore::transport::{Endpoint, Message, TransportError};
@@ -300,10 +301,21 @@ fn a_candidate_and_its_voter_stop_confirming_in_a_transfer_and_after_a_restart()
 #[test]
 fn both_halves_of_a_joint_configuration_confirm_as_soon_as_it_is_appended() {
     run(async {
-        let cluster = whole().await;
-        let (before, leader) = (cluster.read(1, 1).await, cluster.at(1, 1));
+        // A voter is replaced: removing one would take a single entry.
+        let mut cluster = whole().await;
+        cluster.open(4).await;
+        cluster.node(4).store.create_empty(1, 4).await.unwrap();
+        let leader = cluster.at(1, 1);
         let epoch = leader.descriptor().epoch;
-        let changed = tokio::spawn(async move { leader.change_voters(epoch, [1, 2].into()).await });
+        let learner = Peer { id: 4, store: 4, role: PeerRole::Learner };
+        let added = tokio::spawn(async move { leader.add_learner(epoch, learner).await });
+        cluster.finish(added).await.unwrap();
+
+        let before = cluster.read(1, 1).await;
+        let leader = cluster.at(1, 1);
+        let epoch = leader.descriptor().epoch;
+        let changed =
+            tokio::spawn(async move { leader.change_voters(epoch, [1, 2, 4].into()).await });
         cluster.deliver_but(|one| one.message.kind != Heartbeat).await;
         assert_eq!(cluster.at(1, 1).status().voters.len(), 2);
 
