@@ -4,12 +4,11 @@
 groups:
   - name: neokv
     rules:
-      # One series for each standalone server and each cluster. Backups are recorded from format
-      # level 5.
+      # One series for each standalone server and each cluster.
       - record: neokv:backup_timestamp_seconds
         expr: >-
-          (neokv_backup_timestamp_seconds{job="neokv"} and neokv_format_level >= 5)
-          or max by (cluster) (neokv_backup_timestamp_seconds{job="neostore"} and neokv_format_level >= 5)
+          neokv_backup_timestamp_seconds{job="neokv"}
+          or max by (cluster) (neokv_backup_timestamp_seconds{job="neostore"})
 
       - alert: NeoKVServerDown
         expr: up{job=~"neokv|neostore|neometa"} == 0

@@ -46,7 +46,7 @@ def no_command_hides_the_data(machine: Machine) -> None:
 def volumes_of_the_previous_image_open(machine: Machine) -> None:
     # With a command of its own, that image kept its data in a subdirectory.
     for volume, command in ("plain", ""), ("nested", "neokv --bind 0.0.0.0"):
-        options = f"-p 16379:16379 -e NEOKV_FORMAT_LEVEL=6 -v {volume}:/var/lib/neokv"
+        options = f"-p 16379:16379 -e NEOKV_FORMAT_LEVEL=8 -v {volume}:/var/lib/neokv"
         old = f"neokv:previous {command}"
         replace(machine, f"{options} {old}")
         machine.until(PING, "PONG")

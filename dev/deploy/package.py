@@ -39,7 +39,7 @@ def install_the_previous_release(lab: Path) -> Server:
     machine.write("/etc/systemd/system/neokv.service.d/open.conf",
                   "[Service]\nEnvironment=NEOKV_PROTECTED_MODE=no\n")
     machine.run("systemctl daemon-reload")
-    configure(machine, "format-level", "6")
+    configure(machine, "format-level", "8")
     configure(machine, "journal-retention", '"1d"')
     machine.run("systemctl enable --now neokv")
     machine.until("redis-cli -p 16379 PING", "PONG")
@@ -157,7 +157,7 @@ def follow_the_manual(lab: Path) -> Cluster:
     machines[0].run("cp dist/*.deb .")
     steps = manual.page("operate").split("\n## Set up a cluster\n")[1].split("\n## ")[0]
     # The one change to the page, so that the previous release can join later.
-    parts = steps.replace("NEOMETA_ID=", "NEOMETA_FORMAT_LEVEL=6\nNEOMETA_ID=")
+    parts = steps.replace("NEOMETA_ID=", "NEOMETA_FORMAT_LEVEL=8\nNEOMETA_ID=")
     where = machines
     for prose, language, text in re.findall(r"(.*?)```(\w+)\n(.*?)```", parts, re.DOTALL):
         # The prose says where, and that holds until it says otherwise.
