@@ -24,14 +24,14 @@
 //! # The modules
 //!
 //! Each module uses only those above it; a test of the workspace holds that. All but
-//! [`environment`] are internal, and hidden from this documentation.
+//! `environment` are internal, and hidden from this documentation.
 //!
 //! | module | what it is |
 //! | --- | --- |
-//! | [`environment`] | streams, terminal, time, environment variables |
+//! | `environment` | streams, terminal, time, environment variables |
 //! | `concurrent` | asking several servers at once |
-//! | [`code`] | exit codes, and the codes of errors |
-//! | [`error`] | why there is no answer |
+//! | `code` | exit codes, and the codes of errors |
+//! | `error` | why there is no answer |
 //! | [`input`] | paths and secrets from flags, variables and profiles |
 //! | [`guard`] | what a change needs: `--write`, a confirmation |
 //! | [`bytes_input`] | how bytes are written on a command line |
@@ -87,17 +87,15 @@ pub mod bytes_input;
 pub mod capture;
 #[doc(hidden)]
 pub mod cluster;
-#[doc(hidden)]
-pub mod code;
+mod code;
 #[doc(hidden)]
 pub mod command;
 #[doc(hidden)]
 pub mod completion;
 #[doc(hidden)]
 pub mod concurrent;
-pub mod environment;
-#[doc(hidden)]
-pub mod error;
+mod environment;
+mod error;
 #[doc(hidden)]
 pub mod guard;
 #[doc(hidden)]
@@ -143,10 +141,8 @@ use std::process::ExitCode;
 
 use args::{Action, Interactive, Invocation, Raft};
 use clap::CommandFactory as _;
-#[doc(inline)]
-pub use code::Exit;
-pub use environment::Environment;
-#[doc(inline)]
+pub use code::{Code, Exit};
+pub use environment::{Environment, Progress, now_ms, with_process};
 pub use error::CliError;
 use output::paint::Paints;
 

@@ -16,7 +16,7 @@
 //! | 4 | split and merge by the meta servers, hibernation, consecutive store ids |
 //! | | transactions, evaluated entries, databases, streams and the commands that go with them |
 //! | | restoring a backup into a cluster, shorter runs of rows for SPOP |
-//! | 5 | corrections to what apply does; `docs/upgrading.md` lists them |
+//! | 5 | corrections to what apply does |
 //! | | side rows, the rank index of sorted sets, and the expiry of hash fields |
 //! | 6 | more forms of imported writes, renewed store records, stamps of function libraries |
 //! | | JSON documents, the change journal, and calls between stores in protobuf |
@@ -110,7 +110,7 @@ pub const SEARCH_PINS: u32 = 9;
 /// an altered one, and lists tags.
 pub const SEARCH_CHANGES: u32 = 9;
 
-/// From this level on, every store reads FILTER and SCORE_FIELD in an index.
+/// From this level on, every store reads FILTER, SCORE_FIELD and SKIPINITIALSCAN in an index.
 pub const INDEX_OPTIONS: u32 = 9;
 
 /// What `--version` prints after a program's name.

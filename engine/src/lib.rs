@@ -17,16 +17,16 @@
 //! | --- | --- |
 //! | how the data are stored, and why RocksDB is tuned as it is | [`families`] |
 //! | how a write becomes durable without holding up the other writer | [`families`], [`Engine::write`] |
-//! | where applied rows are before they are in RocksDB, and which of them a read sees | [`rows`] |
+//! | where applied rows are before they are in RocksDB, and which of them a read sees | `rows` |
 //! | how a thread that must not wait reads a short range | [`budgeted_read`] |
 //! | how a scan uses the cache, and jumps over deleted rows | [`scan`] |
-//! | how a deleted million-element collection disappears | [`orphans`], [`readers`] |
+//! | how a deleted million-element collection disappears | `orphans`, [`readers`] |
 //! | how a log torn by a crash is told from a damaged one | [`recovery`] |
 //! | whose directory it is | [`identity`] |
 //! | when the space of deleted data returns | [`reclaim`] |
-//! | what a full disk does | [`space`] |
+//! | what a full disk does | `space` |
 //! | how a range of slots moves to another store | [`transfer`] |
-//! | how the data of two stores are compared without sending them | [`digest`] |
+//! | how the data of two stores are compared without sending them | `digest` |
 //!
 //! # The modules
 //!
@@ -50,14 +50,14 @@
 //! | `watches`, `foreign` | for reads across Regions: whether keys change, and others' rows |
 //! | `backlog`, `changed` | for search indexes: which keys have changed |
 //! | `lock_index` | for transactions across Regions: which slots have locks |
-//! | [`readers`], [`rows`] | what is in memory, and who reads it |
+//! | [`readers`], `rows` | what is in memory, and who reads it |
 //! | `budget`, `source`, `stored`, `scan`, `cursor`, `read`, `fetch` | reading |
 //! | `snapshot`, `budgeted_read` | reading one state |
 //! | `batch`, `row_writes`, `overlay` | writing, and writing tentatively |
-//! | [`orphans`], `health` | RocksDB's work in the background |
+//! | `orphans`, `health` | RocksDB's work in the background |
 //! | `engine` | all of them behind one type |
 //! | `cached_read`, `read_pool`, `dry_read` | leaving the wait for the disk to other threads |
-//! | [`identity`], `maintenance`, `size`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
+//! | [`identity`], `maintenance`, `size`, `space`, [`sst`], `stats`, [`transfer`], `digest` | what else an engine can do |
 //! | `debt` | postponed work, for flow control |
 //! | `live_share`, [`reclaim`] | giving back the space of deleted data |
 //!
@@ -96,7 +96,7 @@ mod cursor;
 mod db;
 pub mod debt;
 mod deleted;
-pub mod digest;
+mod digest;
 #[cfg(test)]
 #[path = "../tests/it/disk_trace.rs"]
 mod disk_trace;
@@ -123,7 +123,7 @@ mod marker;
 mod migrate;
 mod misses;
 mod options;
-pub mod orphans;
+mod orphans;
 mod overlay;
 mod padding;
 mod per_family;
@@ -137,13 +137,13 @@ pub mod reclaim;
 pub mod recovery;
 pub mod reserve;
 mod row_writes;
-pub mod rows;
+mod rows;
 mod scan;
 pub mod simulation;
 mod size;
 mod snapshot;
 mod source;
-pub mod space;
+mod space;
 pub mod sst;
 pub mod staging;
 mod stats;

@@ -2,7 +2,7 @@
 //!
 //! Each heartbeat brings the mark of the store's own directory, and the marks that it has witnessed
 //! of others. A store that joins must have all marks that are known of it. They are kept in the
-//! leader's memory, and from format level 3 on in the store's record too.
+//! leader's memory, and in the store's record too.
 
 use std::collections::BTreeMap;
 

@@ -19,8 +19,8 @@
 //! do short work that may wait for the disk.
 
 pub mod cleaner;
-pub mod deployment;
-pub mod directory;
+pub(crate) mod deployment;
+pub(crate) mod directory;
 mod error;
 mod greeting;
 mod health;
@@ -50,8 +50,8 @@ use neokv_raftstore::{ReadError, Region, Store, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-pub use self::deployment::Deployment;
 use self::deployment::missing_regions;
+pub use self::deployment::{Deployment, TopologySource, establish_restored};
 pub use self::directory::Directory;
 pub use self::error::NodeError;
 use self::resources::Resources;
@@ -216,7 +216,7 @@ impl Node {
         self.tasks.push(task::spawn(cleaner::run_touched(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(feeds::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(park::watch_leaders(Arc::clone(context), stop())));
-        self.tasks.push(task::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
+        self.tasks.push(task::spawn(indexer::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(search::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(scope::watch_leaderships(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(sweeper::run(Arc::clone(context), stop())));
@@ -227,8 +227,7 @@ impl Node {
             context.services.feed().settle().await;
         }
         if context.proxy {
-            let announcing = sentinel::announce(Arc::clone(context), self.stop.subscribe());
-            self.tasks.push(task::spawn(announcing));
+            self.tasks.push(task::spawn(sentinel::announce(Arc::clone(context), stop())));
         }
         let threads = Threads::start(config.threads)
             .map_err(|source| NodeError::Runtime { what: "the client I/O threads", source })?;

@@ -8,7 +8,7 @@
 //!
 //! # Proxies
 //!
-//! With `--proxy`, from format level 5, the stores act as one server:
+//! With `--proxy`, the stores act as one server:
 //!
 //! * Every change of a subscriber count enters the streams, so each store knows all counts.
 //! * A client gets its reply only when the other stores have acknowledged its messages and

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use neoctl::capture::Capture;
 use neoctl::target::Target;
-use neoctl::{CliError, environment, input, profile, variables};
+use neoctl::{CliError, input, profile, variables, with_process};
 use ratatui::layout::Size;
 
 use crate::export::Format;
@@ -95,7 +95,7 @@ impl Args {
         let parsed = command.clone().try_get_matches_from(&line);
         let mut matches = parsed.unwrap_or_else(|error| input::without_secret(error, &line).exit());
         if let Some(name) = matches.get_one::<String>("profile") {
-            matches = environment::with_process(|environment| {
+            matches = with_process(|environment| {
                 let parsed =
                     profile::apply(command, name, environment)?.try_get_matches_from(&line);
                 parsed.map_err(|error| profile::invalid(name, error, environment))

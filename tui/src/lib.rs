@@ -77,7 +77,7 @@ pub mod view;
 use std::io::{self, IsTerminal as _, Write as _};
 
 use neoctl::output::paint::Paint;
-use neoctl::{CliError, environment};
+use neoctl::{CliError, now_ms, with_process};
 
 use self::args::Args;
 pub use self::args::command;
@@ -108,17 +108,16 @@ fn run(args: &Args) -> Result<i32, CliError> {
         return terminal::run(model, capture, poller, options)
             .map_err(|why| CliError::local("use the terminal", why));
     }
-    let ask = Box::new(move |query: &Query| query.ask(&capture, environment::now_ms()));
+    let ask = Box::new(move |query: &Query| query.ask(&capture, now_ms()));
     let mut once = Once { model, ask };
     for number in 0..args.samples {
         if number > 0 {
             std::thread::sleep(args.interval);
         }
-        let now_ms = environment::now_ms();
+        let now_ms = now_ms();
         once.polled(now_ms, Ok(poller.poll(now_ms)?));
     }
     args.press.split_whitespace().for_each(|keys| once.press(keys));
     let printed = args.export.write(&view::cells(&once.model), once.model.theme);
-    environment::with_process(|environment| neoctl::output::write(printed.as_bytes(), environment))
-        .map(|()| 0)
+    with_process(|environment| neoctl::output::write(printed.as_bytes(), environment)).map(|()| 0)
 }

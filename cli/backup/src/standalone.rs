@@ -10,7 +10,7 @@ use neokv_engine::permissions::KeepOwner;
 use neokv_engine::staging::Staging;
 use neokv_engine::{Durability, Engine, EngineError, Options};
 use neokv_redis::access::schema::{TokenSum, add_default_password};
-use neokv_redis::node::deployment::establish_restored;
+use neokv_redis::node::establish_restored;
 use neokv_redis::server::tools::Offline;
 
 use crate::catalog::Backup;

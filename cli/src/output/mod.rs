@@ -51,7 +51,7 @@ use serde::Serialize;
 use serde::ser::{SerializeMap as _, Serializer};
 
 use self::header::Header;
-pub use self::paint::Paint;
+pub(crate) use self::paint::Paint;
 use self::paint::{Color, Paints};
 use self::rows::{Cells, Lines};
 use self::table::Page;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use neokv_encoding::audit::Record;
-use neokv_encoding::catalog::{Catalog, RECORD, REMOVAL_MARGIN_MS};
+use neokv_encoding::catalog::{Catalog, LEVEL, RECORD, REMOVAL_MARGIN_MS};
 use neokv_encoding::journal::Id;
 use neokv_encoding::level;
 use neokv_encoding::meta::Name;
@@ -72,7 +72,7 @@ pub(crate) fn replace(
 pub(crate) fn audit(draft: &mut Draft<'_>, record: Record) {
     // A rebuild brings the cluster and its catalog in this same draft.
     let Some(Kind::Cluster(cluster)) = draft.outcome(Name::Cluster) else { return };
-    if level::of_field(cluster.level) < level::FLOOR {
+    if level::of_field(cluster.level) < LEVEL {
         return;
     }
     match Catalog::from_record(draft.outcome(RECORD)) {

@@ -4,6 +4,7 @@
 //! split would break them.
 
 use neokv_encoding::catalog::RECORD;
+use neokv_encoding::level;
 use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
 
@@ -13,8 +14,8 @@ use crate::records::{Draft, Records};
 /// Whether the only Region would split although no operator has asked for that.
 pub(crate) fn is_on_by_default(records: &Records) -> bool {
     records.cluster().is_some_and(|cluster| !cluster.no_split)
-        // Below that, a request could not be told from the default.
-        && levels::check_floor(records).is_ok()
+        // From the raise on: each store reports once more before the first split is possible.
+        && levels::target(records) >= level::FLOOR
         && records.regions().take(2).count() == 1
         && !records.catalog().is_ok_and(|catalog| catalog.has_split_request())
 }

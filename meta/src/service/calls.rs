@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use neokv_encoding::audit::Actor;
 use neokv_encoding::catalog::Catalog;
-use neokv_encoding::level;
 use neokv_encoding::meta::proto;
 use neokv_encoding::raft::Peer;
 use neokv_encoding::region::Descriptor;
@@ -66,8 +65,7 @@ impl Meta for Arc<MetaService> {
         let records = self.confirmed().await.map_err(status)?;
         let settings = self.settings(&records);
         let supported_level = self.supported_level(&records);
-        let next = if levels::active(&records) < level::FLOOR { level::FLOOR } else { level::MAX };
-        let level_obstacles = self.level_obstacles(&records, next);
+        let level_obstacles = self.next_level_obstacles(&records);
         let described =
             describe::describe(&self.registry, &records, &self.lead.lock(), settings, self.now());
         Ok(Response::new(api::DescribeReply {
@@ -304,8 +302,8 @@ impl MetaService {
         Ok(api::ChangeReply {})
     }
 
-    /// Makes a change that is one decision about the records.
-    async fn edit(&self, actor: &Actor, change: &Change) -> Result<(), MetaError> {
+    /// Refuses a change that is malformed, or that the cluster cannot take yet.
+    async fn check_edit(&self, change: &Change) -> Result<(), MetaError> {
         match change {
             Change::ReplaceServer(asked) => check_address(&asked.address)?,
             Change::Labels(asked) => check_labels(&asked.labels)?,
@@ -325,6 +323,12 @@ impl MetaService {
         ) {
             levels::check_floor(&*self.confirmed().await?).map_err(refuse)?;
         }
+        Ok(())
+    }
+
+    /// Makes a change that is one decision about the records.
+    async fn edit(&self, actor: &Actor, change: &Change) -> Result<(), MetaError> {
+        self.check_edit(change).await?;
         let changed = self.edit_audited((actor, change), |draft| match change {
             Change::RaiseLevel(to) => {
                 levels::raise(draft, *to, &self.level_obstacles(draft.records(), *to))

@@ -67,6 +67,22 @@ impl MetaService {
         levels.filter(|(level, _)| is_obstacle(*level)).map(|(_, why)| why).collect()
     }
 
+    /// The servers that keep the cluster from its next level, a sentence each.
+    pub(super) fn next_level_obstacles(&self, records: &Records) -> Vec<String> {
+        if levels::active(records) >= level::FLOOR {
+            return self.level_obstacles(records, level::MAX);
+        }
+        let target = levels::target(records);
+        if target < level::FLOOR {
+            return self.level_obstacles(records, level::FLOOR);
+        }
+        // The raise has begun, and waits for the stores' markers.
+        let lead = self.lead.lock();
+        let has_confirmed = |id| lead.reports.health(id).is_some_and(|it| it.level >= target);
+        let late = records.stores().filter(|(id, store)| !store.left && !has_confirmed(*id));
+        late.map(|(id, _)| format!("store {id} has not confirmed level {target}")).collect()
+    }
+
     /// Starts the raise to [`level::FLOOR`] once every server is known to support it. A rebuild can
     /// bring a lower level back, so this is tried at every tick.
     pub(super) async fn raise_to_floor(&self, records: &Records) -> Result<(), MetaError> {

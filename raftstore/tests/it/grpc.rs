@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::slot::SlotRange;
-use neokv_raftstore::clock::{SystemTimeSource, TimeSource};
 use neokv_raftstore::monitor::Monitor;
 use neokv_raftstore::transport::grpc::{AddressTable, GrpcServer, GrpcSettings, GrpcTransport};
 use neokv_raftstore::{Clock, Config, ProposeError, Region, StoreError};
+use neokv_raftstore::{SystemTimeSource, TimeSource};
 
 use crate::node::{Node, region_on, write};
 use crate::threads::{assert_same, steady, until, wait_for};

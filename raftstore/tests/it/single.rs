@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use neokv_encoding::region::Epoch;
-use neokv_raftstore::clock::TimeSource;
+use neokv_raftstore::TimeSource;
 use neokv_raftstore::transport::NoPeers;
 use neokv_raftstore::{Action, Clock, ProposeError, ReadError, Role, StoreError, SyncMode};
 

@@ -36,7 +36,8 @@ use tempfile::TempDir;
 use crate::command::declare::{ReadHandler, ReadMode};
 use crate::command::{Handler, table};
 use crate::error::CommandError;
-use crate::keyspace::{CursorTable, Latest, OpenKey, View, ViewSource};
+use crate::keyspace::cursor_table::CursorTable;
+use crate::keyspace::{Latest, OpenKey, View, ViewSource};
 use crate::machine::{Bounds, Draft, LogCommand, RedisMachine, Statement};
 use crate::namespace::OPEN_NAMESPACE;
 

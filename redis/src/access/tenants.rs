@@ -21,7 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use crate::access::databases::Databases;
 use crate::access::quota::{self, Meter, Quota, Quotas};
 use crate::error::CommandError;
-use crate::keyspace::CursorTable;
+use crate::keyspace::cursor_table::CursorTable;
 use crate::machine::LogCommand;
 use crate::namespace::OPEN_NAMESPACE;
 use crate::process::budget::{self, Budget, Reservation, Shares};

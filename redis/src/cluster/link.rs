@@ -19,11 +19,10 @@ use neokv_encoding::level;
 use neokv_encoding::region::Epoch;
 use neokv_engine::Health;
 use neokv_meta::api;
-use neokv_meta::observe::health;
 use neokv_meta::registry::MetaError;
+use neokv_raftstore::Store;
 use neokv_raftstore::task;
 use neokv_raftstore::transport::grpc::{GrpcServer, GrpcTransport};
-use neokv_raftstore::{ActiveLevel, Store};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -41,6 +40,7 @@ use crate::machine::RedisMachine;
 use crate::node::Node;
 use crate::server::Context;
 use crate::server::search::indexer;
+use crate::state::services::Services;
 
 /// Time between two heartbeats.
 const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -97,7 +97,7 @@ pub struct Link {
     server: GrpcServer,
     namespaces: NamespaceTable,
     catalog: CatalogFollower,
-    level: ActiveLevel,
+    services: Arc<Services>,
     /// Whether it has found routes in its directory, and so knows the format level.
     has_routes: bool,
     /// Whether the meta servers had accepted the store before it opened.
@@ -144,8 +144,18 @@ impl Link {
         };
         talk.adopt_routes();
         let talk = task::spawn(talk.run(Arc::clone(context), has_joined, stopped));
-        let level = context.services.level.clone();
-        Link { transport, server, namespaces, catalog, level, has_routes, has_joined, stop, talk }
+        let services = Arc::clone(&context.services);
+        Link {
+            transport,
+            server,
+            namespaces,
+            catalog,
+            services,
+            has_routes,
+            has_joined,
+            stop,
+            talk,
+        }
     }
 
     /// Waits until clients may come: the store knows who they can be, and the format level is one
@@ -166,11 +176,11 @@ impl Link {
 
     /// Waits until the cluster has [`level::FLOOR`]. Meanwhile the store only replicates.
     async fn reach_floor(&self) {
-        if self.level.get() < level::FLOOR {
-            health::starting(BELOW_FLOOR);
-            tracing::info!(level = self.level.get(), "{BELOW_FLOOR}");
+        if self.services.level.get() < level::FLOOR {
+            self.services.admin.readiness.set_starting(BELOW_FLOOR);
+            tracing::info!(level = self.services.level.get(), "{BELOW_FLOOR}");
         }
-        while self.level.get() < level::FLOOR {
+        while self.services.level.get() < level::FLOOR {
             tokio::time::sleep(LOOK).await;
         }
     }

@@ -19,27 +19,27 @@
 //! | --- | --- |
 //! | [`kept`] | the last word in files, for the next start |
 //! | [`routes`] | who has what, as of the last word |
-//! | [`topology`] | the same, with what this store knows better |
+//! | `topology` | the same, with what this store knows better |
 //! | `leaders` | who leads, from the stores themselves, while the routes stand still |
 //! | `meta_servers` | calls to the meta servers, and what each answer brings |
 //! | `load` | the load on slots, Regions and processors |
 //! | `meter` | bytes, keys and load of Regions, and their middles |
 //! | `report` | what a heartbeat says |
-//! | [`membership`] | joining; what the store is then |
+//! | `membership` | joining; what the store is then |
 //! | [`namespaces`] | who may come in |
 //! | `protection` | whether the store port needs a secret or TLS |
 //! | `catalog` | settings, users and function libraries, under a lease |
 //! | [`replicas`] | replicas that the routes give to this store, or take from it |
 //! | [`errands`] | steps for Regions that it leads |
-//! | [`link`] | the conversation with the meta servers |
+//! | `link` | the conversation with the meta servers |
 
 mod catalog;
 pub mod errands;
 pub mod kept;
 mod leaders;
-pub mod link;
+pub(crate) mod link;
 mod load;
-pub mod membership;
+pub(crate) mod membership;
 mod meta_servers;
 mod meter;
 pub mod namespaces;
@@ -47,9 +47,8 @@ pub(crate) mod protection;
 pub mod replicas;
 mod report;
 pub mod routes;
-pub mod topology;
+pub(crate) mod topology;
 
-pub use self::link::Link;
+pub use self::link::{Link, LinkEnd};
 pub use self::membership::Membership;
-pub use self::routes::{RouteTable, Routes};
 pub use self::topology::ClusterTopology;

@@ -18,7 +18,7 @@ use super::{Args, Command, CommandResult, args, catalog};
 use crate::access::acl::{self, AT, CATEGORIES, DEFAULT, DEFAULT_ID, RuleError, Selector, User};
 use crate::access::schema::OPEN_NAMESPACE;
 use crate::error::{CommandError, shown};
-use crate::keyspace::ReplyLimit;
+use crate::keyspace::reply_limit::ReplyLimit;
 use crate::number;
 use crate::process::identity;
 

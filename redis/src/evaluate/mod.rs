@@ -59,7 +59,7 @@ pub(crate) use self::spanning::{Evaluated, RunNotes};
 use self::touched::Touched;
 pub use self::waiters::{End, Waiter};
 use crate::command::declare::Role;
-use crate::keyspace::CursorTable;
+use crate::keyspace::cursor_table::CursorTable;
 use crate::machine::{Bounds, LogCommand, RedisMachine, Statement};
 use crate::process::budget::{Shares, Slots};
 use crate::process::disk::DiskGuard;

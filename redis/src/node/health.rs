@@ -33,8 +33,7 @@ pub(super) fn starting(context: &Context) {
         true => "opening the client port",
         false => "waiting for namespaces and users from the meta servers",
     };
-    health::starting(step);
-    context.services.admin.readiness.set(vec![Reason::new("starting", step)], BTreeSet::new());
+    context.services.admin.readiness.set_starting(step);
 }
 
 /// The checks of one node.

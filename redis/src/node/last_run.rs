@@ -18,8 +18,8 @@ use neokv_encoding::key::slot_bounds;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Direction, Engine, KeyRange, Read};
 use neokv_raftstore::Clock;
-use neokv_raftstore::clock::{SystemTimeSource, TimeSource};
 use neokv_raftstore::state_file::StateFile;
+use neokv_raftstore::{SystemTimeSource, TimeSource};
 
 use super::NodeError;
 

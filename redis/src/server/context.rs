@@ -14,7 +14,7 @@ use neokv_raftstore::Store;
 use neokv_raftstore::transport::Transport;
 use tokio::sync::Semaphore;
 
-pub use crate::access::password::Password;
+use crate::access::password::Password;
 use crate::access::schema::Schema;
 use crate::access::tenants::Tenants;
 use crate::catalog::Keeper;
@@ -25,7 +25,7 @@ use crate::command::info::config::apply_settings;
 use crate::command::table;
 use crate::config::{Config, EventClasses, ParameterStore, Settings, Source};
 use crate::evaluate::RedisEvaluator;
-use crate::keyspace::CursorTable;
+use crate::keyspace::cursor_table::CursorTable;
 use crate::machine::{Bounds, RedisMachine};
 use crate::peers::Peers;
 use crate::peers::topology::Topology;

@@ -58,7 +58,7 @@
 //! | [`feed`] | the change feed, and the upkeep of its journal |
 //! | [`tools`] | what `neoctl` asks: restores, cut-overs, locks and the feed |
 //! | [`remote`] | running a command on the store that leads the Region |
-//! | [`context`], [`host`], [`report`] | what all connections share, and what commands see of it |
+//! | `context`, [`host`], [`report`] | what all connections share, and what commands see of it |
 //! | [`expiring`] | how many keys expire, for the report |
 //!
 //! [`writes`]: execution::writes
@@ -68,7 +68,7 @@
 pub(crate) mod admission;
 pub(crate) mod blocking;
 pub mod connection;
-pub mod context;
+pub(crate) mod context;
 mod driver;
 mod exchange;
 pub(crate) mod execution;

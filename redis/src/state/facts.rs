@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use neokv_engine::EngineStats;
 
-pub use crate::process::disk::DiskFacts;
+use crate::process::disk::DiskFacts;
 use crate::process::usage::{Cpu, Memory};
 use crate::state::stats::CommandCount;
 

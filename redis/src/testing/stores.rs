@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::sync::Arc;
 
+use neokv_encoding::level;
 use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::slot::slot_of;
 use neokv_engine::{Engine, Options};
@@ -71,6 +72,9 @@ impl TwoStores {
         };
         let node = Node::open(settings(&dirs[0], &[]), deployment).await.unwrap();
         let leader = &node.context().store;
+        // No meta server tells it the level.
+        neokv_engine::identity::raise_format_level(leader.engine(), level::MAX).unwrap();
+        leader.config().level.activate(level::MAX);
         network.join(1, &leader.endpoint());
 
         let engine = Engine::open(&dirs[1].path().join("data"), &Options::default()).unwrap();

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use crossterm::clipboard::CopyToClipboard;
 use neoctl::capture::Capture;
-use neoctl::environment::now_ms;
+use neoctl::now_ms;
 use neoctl::survey::Survey;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers, MouseButton, MouseEventKind};

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use neoctl::CliError;
 use neoctl::capture::{Capture, error_page};
-use neoctl::environment::now_ms;
 use neoctl::learn::{self, COURSE, Student};
+use neoctl::now_ms;
 
 use super::Input;
 use crate::model::Model;

@@ -50,16 +50,16 @@ fn of_store(store: &Store) -> Option<Finding> {
 fn of_level(levels: &Levels) -> Option<Finding> {
     let Levels { level, target_level, supported_level, obstacles } = levels;
     if *level < FLOOR {
-        let waits_for = match obstacles.is_empty() {
-            true => "a store has not confirmed it yet".to_owned(),
-            false => obstacles.join("; "),
-        };
         let what = format!(
             "the cluster is at format level {level}, and stores of this release serve only from \
-             level {FLOOR}: {waits_for}"
+             level {FLOOR}"
         );
+        if obstacles.is_empty() {
+            // Meta servers of an earlier release do not raise it by themselves.
+            return Some(Severity::Error.finding(what, format!("neoctl meta level {FLOOR} -w")));
+        }
         let next = "start, upgrade or replace these servers; the level then rises by itself";
-        return Some(Severity::Error.finding(what, next));
+        return Some(Severity::Error.finding(format!("{what}: {}", obstacles.join("; ")), next));
     }
     let (what, next) = if target_level > level {
         let what = format!("format level {target_level} is not yet confirmed by all stores");
@@ -168,6 +168,7 @@ mod tests {
         let (stores, regions) = ([1, 2, 3].map(store).into(), [4, 8].map(region).into());
         let mut known = DescribeReply { stores, regions, ..Default::default() };
         known.cluster.get_or_insert_default().replicas = 3;
+        known.cluster.get_or_insert_default().level = FLOOR;
         change(&mut known);
         doctor(&known.into())
     }
@@ -242,9 +243,11 @@ mod tests {
         let ahead = found(|known| known.regions[1].clock_ahead_ms = MIN_REWIND_MS);
         assert!(ahead[0].starts_with("error: Region 8: the clock is "), "{ahead:?}");
         assert_eq!(
-            found(|known| known.supported_level = 3),
-            ["note: the cluster is at format level 2, but all servers support level 3"]
+            found(|known| known.supported_level = 9),
+            ["note: the cluster is at format level 8, but all servers support level 9"]
         );
+        let old = examine(|known| known.cluster.get_or_insert_default().level = 7);
+        assert_eq!(old[0].next, "neoctl meta level 8 -w");
     }
 
     #[test]

@@ -23,7 +23,7 @@ fn released_names_still_exist() {
     names.extend(redis_commands());
     names.extend(metrics());
     names.extend(protobuf());
-    names.extend(neoctl::code::Code::ALL.iter().map(|code| format!("error {}", code.name)));
+    names.extend(neoctl::Code::ALL.iter().map(|code| format!("error {}", code.name)));
     promised::check("interface.txt", names, BTreeSet::contains);
 }
 

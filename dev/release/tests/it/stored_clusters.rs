@@ -73,7 +73,7 @@ fn a_lagging_replica_of_a_cluster_applies_old_entries_as_their_leader_did() {
 #[test]
 fn an_old_cluster_waits_for_a_store_that_is_down() {
     if sandbox::test("stored_clusters::an_old_cluster_waits_for_a_store_that_is_down") {
-        let mut cluster = Sample::without_store_3();
+        let mut cluster = Sample::with_a_store_down();
         cluster.start("store-3");
         cluster.check();
     }
@@ -82,14 +82,14 @@ fn an_old_cluster_waits_for_a_store_that_is_down() {
 #[test]
 fn an_old_cluster_serves_once_a_lost_store_is_replaced() {
     if sandbox::test("stored_clusters::an_old_cluster_serves_once_a_lost_store_is_replaced") {
-        let mut cluster = Sample::without_store_3();
+        let mut cluster = Sample::with_a_store_down();
         let meta = cluster.meta();
         let secret = format!("--cluster-secret={SECRET}");
         let words = ["--meta", &meta, "--port=16379", "--store-port=8110", &secret];
         let dir = cluster.dir.path().join("store-4");
         cluster.stores.push(spawn_within_retention("neostore", &words, &dir));
-        cluster.neoctl_until("store drain 3 -w", |succeeded, _| succeeded);
-        cluster.neoctl_until("store remove 3 -w --yes", |succeeded, _| succeeded);
+        cluster.neoctl_until("store drain 1 -w", |succeeded, _| succeeded);
+        cluster.neoctl_until("store remove 1 -w --yes", |succeeded, _| succeeded);
         cluster.check();
     }
 }
@@ -120,16 +120,16 @@ impl Sample {
     }
 
     /// A cluster of level 7 that says what it waits for, and that its release could still open.
-    fn without_store_3() -> Sample {
+    fn with_a_store_down() -> Sample {
         let mut cluster = Sample::new("format-7-1deadd4-cluster");
         cluster.start("store-1");
         cluster.start("store-2");
-        let waits = "serve only from level 8: store 3 is unreachable; start or remove it";
-        cluster.neoctl_until("doctor -o json", |_, said| said.contains(waits));
+        // The third directory has joined first.
+        let waits = "serve only from level 8: store 1 is unreachable; start or remove it";
+        let is_told = |said: &str| said.contains(waits) && said.contains("waiting for the format");
+        cluster.neoctl_until("doctor -o json", |_, said| is_told(said));
         let refused = "must reach level 8 first";
-        cluster.neoctl_until("namespace put 9 --name new --new-token -w", |_, said| {
-            said.contains(refused)
-        });
+        cluster.neoctl_until("meta settings --split-size 2gb -w", |_, said| said.contains(refused));
         for store in &cluster.stores {
             until(|| store.log().contains("waiting for the format level"), || store.log());
             assert_eq!(stored_format_level(store.data()), Some(7));

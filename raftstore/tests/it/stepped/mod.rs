@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_engine::Options;
-use neokv_raftstore::clock::TimeSource;
+use neokv_raftstore::TimeSource;
 use neokv_raftstore::transport::TransportError;
 use neokv_raftstore::transport::stepped::{SteppedTransport, WaitingMessage};
 use neokv_raftstore::{Clock, Config, Execution, Region, Status, SyncMode, reconcile};

@@ -72,7 +72,7 @@ mod view;
 mod write_batch;
 
 pub use self::collection::OpenKey;
-pub use self::cursor_table::CursorTable;
+pub(crate) use self::cursor_table::CursorTable;
 pub use self::fields::EXPIRED_FIELDS;
 pub use self::iterate::{ScoreSpan, Scores, Subkeys};
 pub use self::latest::Latest;
@@ -80,7 +80,7 @@ pub(crate) use self::load::Payload;
 pub use self::lookups::Lookups;
 pub use self::ranks::RankDemand;
 pub(crate) use self::ranks::RankIndex;
-pub use self::reply_limit::ReplyLimit;
+pub(crate) use self::reply_limit::ReplyLimit;
 pub use self::rewrite::Survivors;
 pub(crate) use self::string_value::MAX_STRING;
 pub use self::string_value::{Blob, BlobEntry, Chunks};

@@ -13,7 +13,7 @@ use crate::clients::{self, Client, Clients, Unblock};
 use crate::command::declare::SessionCx;
 use crate::command::{Args, CommandResult, args};
 use crate::error::{CommandError, shown};
-use crate::keyspace::ReplyLimit;
+use crate::keyspace::reply_limit::ReplyLimit;
 use crate::peers::rpc::{Data, Question, RespReader, Response, command_bytes};
 
 /// The lines of the matching clients on this node, each with its end.

@@ -7,11 +7,9 @@
 //! environment or the flags would not survive a restart.
 //!
 //! The exceptions are `notify-keyspace-events`, which programs set when they start, the options of
-//! the change journal, and the tuning parameters. From format level 5 they go into the catalog, and
-//! so reach every store and survive restarts. `bind` can gain loopback addresses, and `loglevel`
-//! and `protected-mode` can change, on this node and until it restarts.
-//!
-//! GET hides passwords and secrets. A user who may read settings must not gain other rights by it.
+//! the change journal, and the tuning parameters. They go into the catalog, and so reach every
+//! store and survive restarts. `bind` can gain loopback addresses, and `loglevel` and
+//! `protected-mode` can change, on this node and until it restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -7,7 +7,7 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_engine::{Durability, Engine, Options};
-use neokv_raftstore::clock::TimeSource;
+use neokv_raftstore::TimeSource;
 use neokv_raftstore::transport::NoPeers;
 use neokv_raftstore::{Clock, ProposeError};
 

@@ -75,7 +75,8 @@ proptest! {
         if let Ok((_, Body::Write(requests))) = receive(corrupt(&call.bytes)) {
             let _ = requests.parse();
         }
-        let outcomes = vec![Outcome::Reply(Reply::Ok), Outcome::Misrouted, Outcome::Needs { slot: 5 }];
+        let needs = Outcome::Needs { slot: 5 };
+        let outcomes = vec![Outcome::Reply(Reply::Ok), Outcome::Misrouted, needs];
         let answer = Response::Results(Results::new(outcomes, Protocol::Resp3)).into_bytes();
         if let Ok(Response::Results(results)) = Response::from_bytes(corrupt(&answer)) {
             let _ = results.parse();

@@ -56,13 +56,8 @@ pub(super) fn plan<'c>(
                 break Some((place, command));
             }
             Err(NoRoute::NotYet(_)) if !is_last => break Some((place, command)),
-            Err(NoRoute::NotYet(reply)) => {
-                writer.routes.wait.give_up();
-                writes.answer(place, WriteAnswer::Rejected(reply));
-                continue;
-            }
-            Err(NoRoute::Refused(reply)) => {
-                writes.answer(place, WriteAnswer::Rejected(reply));
+            Err(refusal) => {
+                reject(writer, writes, place, refusal);
                 continue;
             }
         };
@@ -102,6 +97,15 @@ pub(super) fn plan<'c>(
     }
     // A spanning request waits for the writes before it.
     if is_spanning && groups.is_empty() { coordinate(writes) } else { Plan::Propose(groups) }
+}
+
+/// Answers a write that has no route, and is not tried again.
+fn reject(writer: &mut Writer<'_>, writes: &mut WritesInOrder, place: usize, refusal: NoRoute) {
+    if matches!(refusal, NoRoute::NotYet(_)) {
+        writer.routes.wait.give_up();
+    }
+    let (NoRoute::NotYet(reply) | NoRoute::Refused(reply)) = refusal;
+    writes.answer(place, WriteAnswer::Rejected(reply));
 }
 
 fn coordinate<'c>(writes: &WritesInOrder) -> Plan<'c> {

@@ -1,8 +1,9 @@
-//! SCAN over several Regions: the whole keyspace, or the slots that this node leads.
+//! SCAN over several Regions: the whole keyspace, or the slots that this node leads or has just
+//! lost.
 //!
 //! Cursor 0 fixes those slots. If a Region's leader moves afterwards, its pages are fetched from
 //! the new leader, and Regions that this node gains are left out. So a client that scans every
-//! master sees each key once.
+//! master misses no key.
 
 use neokv_encoding::slot::SlotRange;
 use neokv_resp::Reply;

@@ -15,7 +15,7 @@ use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_resp::Reply;
 
 use crate::command::scan::page::parse_cursor;
-use crate::keyspace::CursorTable;
+use crate::keyspace::cursor_table::CursorTable;
 use crate::keyspace::cursor_table::{CursorMeaning, Owner, slot_cursor, slot_of_cursor};
 use crate::state::slots::SlotSet;
 

@@ -37,7 +37,7 @@ use crate::command::declare::{Flag, Role};
 use crate::command::script::{PlannedCache, takes_digest};
 use crate::command::shown::Excerpt;
 use crate::command::{Command, Handler, args, function, pubsub};
-use crate::keyspace::ReplyLimit;
+use crate::keyspace::reply_limit::ReplyLimit;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement, Transaction};
 use crate::server::Context;
@@ -85,7 +85,7 @@ pub(crate) fn enqueue(
 ) -> Outcome {
     let queued = Queued { command: call.command, position: call.position, args };
     let limit = usize::try_from(context.command_bytes()).unwrap_or(usize::MAX);
-    // Below format level 6, a proxy sends the rules with each script.
+    // The leader gets the user's rules with each script.
     let is_script = matches!(call.command.handler, Handler::Evaluated);
     let user_bytes =
         is_script.then(|| ScriptUser::rules(session)).flatten().map_or(0, |it| it.len());

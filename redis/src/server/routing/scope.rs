@@ -44,8 +44,8 @@ pub(crate) fn slots(context: &Context) -> Result<SlotSet, NoRoute> {
     Ok(if led.is_empty() { replicated_slots(context, &regions) } else { led })
 }
 
-/// The slots that a scan covers if it begins now: also those just lost. A scan
-/// may return a key twice, but must not miss one.
+/// The slots that a scan covers if it begins now: also those just lost. A scan may return a key
+/// twice, but must not miss one.
 ///
 /// # Errors
 /// Those of [`slots`].

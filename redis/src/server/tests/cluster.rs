@@ -139,7 +139,9 @@ async fn a_scan_keeps_its_slots_when_leaders_move() {
     for ((node, keys), (cursor, mut found)) in [1, 2].into_iter().zip(&keys).zip(begun) {
         found.extend(scan_from(&cluster, node, cursor).await);
         found.sort();
-        assert!(found.iter().eq(keys), "node {node}: {found:?}");
+        // It also covers the slots that the node has lost before the scan.
+        assert!(keys.iter().all(|key| found.contains(key)), "node {node}: {found:?}");
+        assert!(found.is_sorted_by(|one, next| one < next), "node {node}: {found:?}");
     }
     // A cursor that the node does not know misses nothing.
     let found = scan_from(&cluster, 1, forgotten.to_string()).await;
@@ -148,7 +150,7 @@ async fn a_scan_keeps_its_slots_when_leaders_move() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cursors_become_short_when_every_store_knows_that_form() {
+async fn cursors_are_short_and_a_scan_of_all_masters_has_each_key_once() {
     for proxy in [false, true] {
         let cluster = super::setups::divided(proxy, &[]).await;
         let mut keys: Vec<String> = (0..60).map(|number| format!("key:{number}")).collect();
@@ -160,7 +162,7 @@ async fn cursors_become_short_when_every_store_knows_that_form() {
         let mut begun = Vec::new();
         for node in if proxy { 1..=1 } else { 1..=3 } {
             let (cursor, page) = cluster.client(node).await.scan("0", " COUNT 2").await;
-            assert!(cursor.len() > 14, "{cursor}");
+            assert!(cursor.len() <= 14, "{cursor}");
             begun.push((node, cursor, page));
         }
         let mut found = Vec::new();
@@ -224,7 +226,9 @@ impl Endpoint for HeldWrite {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flush_is_not_repeated_where_it_is_done() {
-    let cluster = Cluster::open_with(2, Wires::Local, true, &["--write-timeout", "60s"]).await;
+    // Outside cluster mode it would lock both Regions first.
+    let options = ["--write-timeout=60s", "--cluster-mode=yes"];
+    let cluster = Cluster::open_with(2, Wires::Local, true, &options).await;
     let cluster = cluster.divide().await;
     let (mut flushing, mut client) = (cluster.client(1).await, cluster.client(1).await);
     client.pipeline(&["SET key:0 old", "SET key:3 old"]).await;

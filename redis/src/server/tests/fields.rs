@@ -56,7 +56,6 @@ async fn a_watch_breaks_when_a_field_expires_but_not_when_it_is_purged() {
 async fn times_survive_a_split_and_a_failover_and_every_replica_is_purged() {
     let cluster = proxies(&[1, 2, 3]).await;
     let mut client = cluster.client(2).await;
-    assert!(client.ask("HSETEX a FIELDS 1 f v").await.contains("format level 5"));
     // Their slots are 15495 and 3300.
     for key in ["a", "b"] {
         client.check(&[(&format!("HSETEX {key} PXAT {LATE} FIELDS 2 f v g w"), "1")]).await;

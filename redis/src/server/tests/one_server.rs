@@ -132,26 +132,20 @@ async fn pubsub_covers_all_stores() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_proxies_or_level_5_each_node_answers_for_itself() {
-    let redirecting = divided(false, &[]).await;
-    for (cluster, is_proxy) in [(redirecting, false), (proxies(&[1]).await, true)] {
-        let mut listener = after(&cluster, 2, "SUBSCRIBE c").await;
-        // Store 2 sends two batches, and could send its counts between them.
-        let mut witness = after(&cluster, 1, "SUBSCRIBE w").await;
-        for _ in 0..2 {
-            after(&cluster, 2, "PUBLISH w m").await;
-            witness.receive().await;
-        }
-        let mut client = cluster.client(1).await;
-        client.check(&[("PUBLISH c m", "0"), ("PUBSUB NUMSUB c", "[c 0]")]).await;
-        assert_eq!(listener.receive().await, "[message c m]");
-        assert_eq!(client.ask("CLIENT LIST").await.lines().count(), 2);
-        if is_proxy {
-            // Subscriptions from before the level was raised count too.
-            until(&mut client, "PUBSUB NUMSUB c", |reply| reply == "[c 1]").await;
-        }
-        cluster.stop().await;
+async fn without_proxies_each_node_answers_for_itself() {
+    let cluster = divided(false, &[]).await;
+    let mut listener = after(&cluster, 2, "SUBSCRIBE c").await;
+    // Store 2 sends two batches, and could send its counts between them.
+    let mut witness = after(&cluster, 1, "SUBSCRIBE w").await;
+    for _ in 0..2 {
+        after(&cluster, 2, "PUBLISH w m").await;
+        witness.receive().await;
     }
+    let mut client = cluster.client(1).await;
+    client.check(&[("PUBLISH c m", "0"), ("PUBSUB NUMSUB c", "[c 0]")]).await;
+    assert_eq!(listener.receive().await, "[message c m]");
+    assert_eq!(client.ask("CLIENT LIST").await.lines().count(), 2);
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -62,14 +62,12 @@ async fn until_indexed_on(store: &Store<RedisMachine>, key: &str, size: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reads_scripts_and_transactions_ask_for_an_index_from_its_level_on() {
+async fn reads_scripts_and_transactions_ask_for_an_index() {
     let cluster = proxies(&[1, 2, 3]).await;
     let (mut client, mut watcher) = (cluster.client(2).await, cluster.client(3).await);
-    for key in ["early", "read", "script", "multi", "mixed"] {
+    for key in ["unasked", "read", "script", "multi", "mixed"] {
         fill(&mut client, key, 600).await;
     }
-    client.check(&[("ZRANK early m300", "300")]).await;
-    // The query before has had its turn by the time that this write is applied.
     client
         .check(&[("SET other 1", "OK"), ("ZBUILDINDEX read 4 4 9", "ERR unknown command…")])
         .await;
@@ -90,7 +88,7 @@ async fn reads_scripts_and_transactions_ask_for_an_index_from_its_level_on() {
     for key in ["read", "script", "multi", "mixed"] {
         until_indexed(&cluster, key, 600).await;
     }
-    assert!(!is_indexed(cluster.store(1), "early", 600));
+    assert!(!is_indexed(cluster.store(1), "unasked", 600));
     watcher.check(&[("MULTI", "OK"), ("ZRANK read m7", "QUEUED"), ("EXEC", "[7]")]).await;
     cluster.stop().await;
 }

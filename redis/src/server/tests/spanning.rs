@@ -47,7 +47,7 @@ async fn commands_transactions_and_scripts_read_any_keys() {
     ];
     client.check(&lines).await;
     client.pipeline(&["MULTI", "MGET key:0 key:3", "SELECT 1", "GET key:1", "DBSIZE"]).await;
-    client.check(&[("EXEC", "[[a c] OK other ERR 'dbsize' needs other Regions…")]).await;
+    client.check(&[("EXEC", "[[a c] OK other 1]")]).await;
     stop(cluster).await;
 }
 

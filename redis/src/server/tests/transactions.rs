@@ -124,8 +124,8 @@ async fn select_inside_a_transaction_applies_to_what_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_ends_at_its_region() {
-    let cluster = divided(true, &[]).await;
+async fn in_cluster_mode_a_transaction_ends_at_its_region() {
+    let cluster = divided(true, &["--cluster-mode=yes"]).await;
     let mut client = cluster.client(1).await;
     client.pipeline(&["MULTI", "INCR key:0", "INCR key:1"]).await;
     client.check(&[("EXEC", "CROSSSLOT …"), ("GET key:0", "nil"), ("GET key:1", "nil")]).await;

@@ -11,7 +11,7 @@ use neokv_raftstore::{ApplyContext, EvaluationContext, Outcome, Stamp, StateMach
 use neokv_resp::Reply;
 
 use super::replayer::{Failure, Replayer};
-use crate::keyspace::CursorTable;
+use crate::keyspace::cursor_table::CursorTable;
 use crate::machine::{Bounds, Draft, RedisMachine, Statement};
 
 /// One Region with all slots, and without a log.

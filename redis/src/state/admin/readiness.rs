@@ -29,6 +29,12 @@ impl Readiness {
         (state.reasons, state.unserved) = (reasons, unserved);
     }
 
+    /// Says what the node waits for before it accepts clients.
+    pub(crate) fn set_starting(&self, step: &'static str) {
+        neokv_meta::observe::health::starting(step);
+        self.set(vec![Reason::new("starting", step)], BTreeSet::new());
+    }
+
     /// Sets what the store still waits for after its start.
     pub(crate) fn set_rejoining(&self, reason: Option<Reason>) {
         self.0.lock().rejoining = reason;

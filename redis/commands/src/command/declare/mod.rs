@@ -17,7 +17,7 @@
 //! summary is one imperative sentence; a cost starts with its formula: `O(N) for N keys`.
 //!
 //! No code asks for a command's name: where the server treats one specially, its row gives it a
-//! [`Role`]. A table that begins `Stream, level: APPLICATIONS;` gives all its rows that level.
+//! [`Role`]. A table that begins `String, level: level::REDIS_8;` gives all its rows that level.
 //!
 //! Everything else follows from the row: the arity check, the keys (and with them slot, Region,
 //! CROSSSLOT), whether the command goes through the log, on which threads it runs, and what
@@ -201,8 +201,6 @@ pub type Change = (&'static str, &'static str);
 
 /// The words that a row may use without a path.
 pub mod words {
-    pub use neokv_encoding::level::APPLICATIONS;
-
     pub use super::Answers::{Stored, StoredWith};
     pub use super::CommandGroup;
     pub use super::Handler::{Container, Evaluated, Read, Session, Write, WriteAlone};

@@ -280,7 +280,6 @@ fn payloads_have_field_expiry_from_its_level_on() {
     bench.level = level::APPLICATIONS;
     let refused = "ERR Bad data format: a hash with field expiry is not supported";
     assert_eq!(restore(&mut bench, "copy 0 P", &payload), refused);
-    assert!(bench.try_write("HGETDEL h FIELDS 1 a").is_err());
     bench.level = level::FIELD_EXPIRY;
     bench.advance(1);
     assert_eq!(restore(&mut bench, "copy 0 P", &payload), "OK");

@@ -256,6 +256,4 @@ fn msetex_writes_all_keys_or_none() {
         ("MSETEX 0 a 1", "ERR invalid numkeys value or out of range"),
     ]);
     assert_eq!(bench.events("MSETEX 2 a 1 d 1 PX 5"), "set a, expire a, new d, set d, expire d");
-    let msetex = crate::command::table::lookup(b"msetex").unwrap();
-    assert!(msetex.check_level(neokv_encoding::level::APPLICATIONS).is_err());
 }

@@ -12,8 +12,8 @@ use neokv_encoding::rank::{self, IndexRows, Root, Shape};
 use neokv_encoding::side::{self, Subkey};
 use neokv_encoding::{hlc, level};
 use neokv_engine::{Direction, KeyRange, Read, ReadBudget};
+use neokv_raftstore::EvaluationContext;
 use neokv_raftstore::Stamp;
-use neokv_raftstore::{ApplyError, EvaluationContext};
 use neokv_resp::Reply;
 
 use crate::command::zset::{build_step, rows};
@@ -182,14 +182,13 @@ fn a_write_that_scans_far_builds_the_index_from_its_level_on() {
 }
 
 #[test]
-fn an_earlier_level_maintains_an_index_and_never_builds_one() {
+fn an_entry_of_an_earlier_level_maintains_an_index() {
     let mut bench = Bench::with_rows();
     fill(&mut bench, "z", 200, |n| n);
     build(&mut bench, "z");
     bench.level = level::RANK_INDEX - 1;
     bench.check(&[("ZADD z -1 first", "1"), ("ZRANK z m000100", "101")]);
     assert_eq!(checked_root(&bench, "z").unwrap().node.members(), 201);
-    assert!(matches!(bench.try_write("ZBUILDINDEX z 4 4 9"), Err(ApplyError::Undecodable(_))));
 }
 
 #[test]
