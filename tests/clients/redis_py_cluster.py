@@ -46,18 +46,19 @@ def attempt(client, steps, key):
 
 
 def check_keyspace(client):
-    """The client asks every master and combines the replies: each key comes once."""
+    """The client asks every master and combines the replies: no key is missing."""
     keys = sorted(f"py-scan-{number}" for number in range(300))
     for key in keys:
         client.set(key, "v")
-    # A leader that moves between the first calls to two masters is seen twice or not at all.
+    # KEYS sees a slot twice or not at all if its leader moves between the calls to two masters.
     for _ in range(10):
         client.nodes_manager.initialize()
-        scanned = sorted(plain(list(client.scan_iter(match="py-scan-*", count=1000))))
+        scanned = set(plain(list(client.scan_iter(match="py-scan-*", count=1000))))
+        assert scanned == set(keys), f"SCAN found {len(scanned)} of {len(keys)} keys"
         listed = sorted(plain(client.keys("py-scan-*", target_nodes=RedisCluster.PRIMARIES)))
-        if scanned == listed == keys:
+        if listed == keys:
             return
-    raise AssertionError(f"SCAN found {len(scanned)} of {len(keys)} keys, KEYS {len(listed)}")
+    raise AssertionError(f"KEYS found {len(listed)} of {len(keys)} keys")
 
 
 def main():

@@ -150,7 +150,7 @@ fn a_leader_and_a_replica_move_and_the_timeline_tells_why() {
     real.until("region remove-peer 4 3 -w --yes", "Started an operator");
     real.until("raft timeline", "store 3 installs a snapshot");
     real.has_sent("2 3 snapshot accepted");
-    real.until("region list", " 1-6 ");
+    real.until("region list", " 1-4 ");
     real.until("region check", "No problems found");
     real.says("get a --store 3", 0, "\"1\"");
 

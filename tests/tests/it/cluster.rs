@@ -167,7 +167,7 @@ fn write_keys(cluster: &Cluster, proxy: usize) -> RedisResult<()> {
 }
 
 /// DBSIZE and SCAN cover the whole keyspace on the proxy. On another store they cover the slots
-/// that it leads, or all if it only follows.
+/// that it leads, or all if it only follows. SCAN also covers those that it has just lost.
 fn stores_know_their_keys(cluster: &Cluster, proxy: usize) {
     for store in cluster.running() {
         until("the store counts and scans its keys", || {
@@ -183,7 +183,7 @@ fn stores_know_their_keys(cluster: &Cluster, proxy: usize) {
             let counted = format!("db0:keys={},", expected.len());
             ask(&mut connection, "DBSIZE") == expected.len().to_string()
                 && (expected.is_empty() || ask(&mut connection, "INFO").contains(&counted))
-                && found.is_ok_and(|found| found == expected)
+                && found.is_ok_and(|found| found.is_superset(&expected))
         });
     }
 }

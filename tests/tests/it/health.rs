@@ -403,7 +403,8 @@ fn a_namespace_whose_keys_another_would_see_is_removed_only_when_empty() {
     cluster.meta().change(Change::EndRestore(restore)).unwrap();
     let mut client = Connection::open_at(cluster.address(0).unwrap(), DEADLINE).unwrap();
     until("the store knows the token", || ask(&mut client, "AUTH token") == "OK");
-    assert_eq!([ask(&mut client, "SET k v"), cluster.call("SET other v")], ["OK", "OK"]);
+    until("the store knows that the restore is over", || ask(&mut client, "SET k v") == "OK");
+    assert_eq!(cluster.call("SET other v"), "OK");
     let remove = format!("namespace remove {id} -w --yes");
     expect(&cluster, &remove, 4, &["database 1 of namespace 7"]);
     assert_eq!(ask(&mut client, "FLUSHALL"), "OK");
