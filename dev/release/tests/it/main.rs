@@ -22,4 +22,7 @@ mod promised;
 mod services;
 #[cfg(test)]
 mod stored_clusters;
+#[cfg(test)]
 mod stored_data;
+#[cfg(test)]
+mod stored_import;

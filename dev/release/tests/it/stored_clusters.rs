@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use neokv_encoding::level;
 use neokv_engine::identity::stored_format_level;
 use neokv_tests::cluster::client::{Client, Outcome};
-use neokv_tests::cluster::sandbox;
+use neokv_tests::cluster::{Release, sandbox};
 use neokv_tests::process::{Server, built_binary};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -87,10 +88,24 @@ fn an_old_cluster_serves_once_a_lost_store_is_replaced() {
         let secret = format!("--cluster-secret={SECRET}");
         let words = ["--meta", &meta, "--port=16379", "--store-port=8110", &secret];
         let dir = cluster.dir.path().join("store-4");
-        cluster.stores.push(spawn_within_retention("neostore", &words, &dir));
+        cluster.stores.push(spawn_within_retention(&cluster.program("neostore"), &words, &dir));
         cluster.neoctl_until("store drain 1 -w", |succeeded, _| succeeded);
         cluster.neoctl_until("store remove 1 -w --yes", |succeeded, _| succeeded);
         cluster.check();
+    }
+}
+
+#[test]
+fn a_waiting_cluster_serves_again_with_the_previous_release() {
+    if sandbox::test("stored_clusters::a_waiting_cluster_serves_again_with_the_previous_release") {
+        let mut cluster = Sample::with_a_store_down();
+        cluster.stores.clear();
+        cluster.meta_server = None;
+        cluster.programs = Some(Release::previous_folder().unwrap());
+        cluster.meta_server = Some(cluster.spawn("meta-1"));
+        cluster.start("store-1");
+        cluster.start("store-2");
+        cluster.check_keys();
     }
 }
 
@@ -108,13 +123,16 @@ struct Sample {
     meta_server: Option<Server>,
     expected: Value,
     dir: TempDir,
+    /// The folder of the servers' programs, unless they are those of this release.
+    programs: Option<PathBuf>,
 }
 
 impl Sample {
     /// Starts only the meta server.
     fn new(name: &str) -> Sample {
         let (dir, expected) = unpack(name);
-        let mut cluster = Sample { stores: Vec::new(), meta_server: None, expected, dir };
+        let mut cluster =
+            Sample { stores: Vec::new(), meta_server: None, expected, dir, programs: None };
         cluster.meta_server = Some(cluster.spawn("meta-1"));
         cluster
     }
@@ -137,6 +155,10 @@ impl Sample {
         cluster
     }
 
+    fn program(&self, name: &str) -> PathBuf {
+        self.programs.as_ref().map_or_else(|| built_binary(name).unwrap(), |it| it.join(name))
+    }
+
     /// The command line of a process.
     fn line(&self, name: &str) -> Vec<&str> {
         let words = self.expected["commands"][name].as_array().unwrap().iter();
@@ -152,7 +174,7 @@ impl Sample {
         let mut words = self.line(name);
         words.retain(|word| *word != "--dir" && *word != name);
         words.push(&secret);
-        spawn_within_retention(words[0], &words[1..], &self.dir.path().join(name))
+        spawn_within_retention(&self.program(words[0]), &words[1..], &self.dir.path().join(name))
     }
 
     fn start(&mut self, store: &str) {
@@ -175,8 +197,7 @@ impl Sample {
         until(is_done, || format!("{line}: {}", run().1));
     }
 
-    /// Checks every key, that the replicas are equal, and that the level is no higher than needed.
-    fn check(mut self) {
+    fn check_keys(&mut self) {
         self.stores.iter_mut().for_each(|store| store.wait_until_ready().unwrap());
         let address = |store: &Server| SocketAddr::from((Ipv4Addr::LOCALHOST, store.port()));
         let mut client = Client::new(self.stores.iter().map(address).collect::<VecDeque<_>>());
@@ -188,6 +209,11 @@ impl Sample {
             }
         };
         check_keys(call, &self.expected);
+    }
+
+    /// Checks every key, that the replicas are equal, and that the level is no higher than needed.
+    fn check(mut self) {
+        self.check_keys();
         // A deleted key that came back would be one too many.
         let count = i64::try_from(self.expected["keys"].as_object().unwrap().len()).unwrap();
         // Each store counts the slots that it leads, and a leader may move between two calls.

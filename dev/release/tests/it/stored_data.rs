@@ -240,7 +240,8 @@ fn check_with_journal(sample: &str) {
     let (dir, expected) = unpack(sample);
     let data = dir.path().join("data");
     check_server(&data, &expected, || {
-        let mut server = spawn_within_retention("neokv", &["--port=0"], &data);
+        let mut server =
+            spawn_within_retention(&built_binary("neokv").unwrap(), &["--port=0"], &data);
         server.wait_until_ready().unwrap();
         server
     });
@@ -262,7 +263,7 @@ fn a_level_below_the_floor_is_refused_before_anything_is_written() {
 }
 
 /// Starts a server at a date when the journals of the samples are not yet trimmed.
-pub(crate) fn spawn_within_retention(program: &str, words: &[&str], data: &Path) -> Server {
+pub(crate) fn spawn_within_retention(program: &Path, words: &[&str], data: &Path) -> Server {
     /// 2027-01-06, in milliseconds since 1970: after the newest sample was written.
     const DATE_MS: i64 = 1_799_193_600_000;
     static MACHINE: LazyLock<Machine> = LazyLock::new(|| {
@@ -271,7 +272,7 @@ pub(crate) fn spawn_within_retention(program: &str, words: &[&str], data: &Path)
     });
     let variables = MACHINE.environment();
     let variables = variables.each_ref().map(|(name, value)| (*name, value.as_os_str()));
-    let command = vec![built_binary(program).unwrap().into()];
+    let command = vec![program.into()];
     Server::spawn_member_under(command, &variables, words, data).unwrap()
 }
 
