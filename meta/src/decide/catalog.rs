@@ -184,7 +184,8 @@ mod tests {
 
     #[test]
     fn only_the_first_change_of_a_version_is_stored() {
-        let (mut records, mut new) = (cluster(level::FLOOR), Catalog::default());
+        let mut records = cluster(level::FLOOR);
+        let mut new = Catalog::default();
         new.oracle_ms = 900;
         let first = decide(&mut records, |it| replace(it, 7, new.clone(), 100)).unwrap().unwrap();
         assert_eq!((first.version, records.time_until_ms()), (100, 900));
@@ -231,7 +232,8 @@ mod tests {
 
     #[test]
     fn only_namespaces_that_exist_have_entries() {
-        let (mut records, mut new) = (cluster(level::FLOOR), Catalog::default());
+        let mut records = cluster(level::FLOOR);
+        let mut new = Catalog::default();
         (0..3).for_each(|id| new.insert(id, USERS, "a", "on"));
         let stored = decide(&mut records, |it| replace(it, 7, new, 0)).unwrap().unwrap();
         assert_eq!(Vec::from_iter(stored.namespaces()), [0, 1]);

@@ -44,7 +44,8 @@ impl RemoteLeader {
         statement: &mut Statement,
         terms: WaitTerms,
     ) -> Attempt<I> {
-        let (head, mut leader) = (Head::new(region, origin), self.clone());
+        let head = Head::new(region, origin);
+        let mut leader = self.clone();
         // The second time, to the store that the first has named as the leader.
         for _ in 0..2 {
             let (ticket, is_new) = relays.join(leader.store, region.slots.start);

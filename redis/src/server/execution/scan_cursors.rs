@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn scans_of_different_slots_have_different_cursors() {
-        let (one, other) = (set(&[(0, 10), (20, 30)]), set(&[(0, 10)]));
+        let one = set(&[(0, 10), (20, 30)]);
+        let other = set(&[(0, 10)]);
         let cursor = slot_cursor(5) | 77;
         let aliases = [&one, &other].map(|slots| next_cursor(cursor, slots));
         assert_eq!(aliases.map(slot_of_cursor), [5, 5]);

@@ -61,7 +61,8 @@ fn a_deletion_of_more_keys_than_a_request_holds_is_followed() {
 
 #[test]
 fn a_copy_that_is_ahead_of_the_stream_gets_no_write_twice_with_redis_8() {
-    let (source, target) = (redis_8(&[]), small_target());
+    let source = redis_8(&[]);
+    let target = small_target();
     let (mut client, mut ours) = (source.connect().unwrap(), target.connect().unwrap());
     drop(following(&target, &source, &[]));
     // Each copy has the effects of all later lines. The first run stops at SWAPDB.
@@ -90,7 +91,8 @@ fn a_copy_that_is_ahead_of_the_stream_gets_no_write_twice_with_redis_8() {
 fn keys_of_several_slots_are_copied_from_a_cluster_with_redis_8() {
     let bus = free_port().unwrap().to_string();
     let source = redis_8(&["--cluster-enabled", "yes", "--cluster-port", &bus]);
-    let (target, mut client) = (small_target(), source.connect().unwrap());
+    let target = small_target();
+    let mut client = source.connect().unwrap();
     run_all(&mut client, &["CLUSTER ADDSLOTSRANGE 0 16383"]);
     until("the cluster", || ask(&mut client, "SET a 1") == "OK");
     let options = ["--database=0", "--into-database=2"];
