@@ -7,9 +7,8 @@
 //! ```
 //!
 //! All replicas apply the same entries, so as of the same entry they hold the same: the rows of the
-//! Region, without those that compactions drop ([`neokv_engine::digest`]), and its clock. Which
-//! entry it is, and what the leader does with the answers, is told in
-//! [`crate::operation::consistency`].
+//! Region, without those that compactions drop, and its clock. Which entry it is, and what the
+//! leader does with the answers, is told in [`crate::operation::consistency`].
 //!
 //! A replica remembers the newest digest only. It is lost with a restart, and a replica that was
 //! brought past the entry by a snapshot never had one: whoever asks is told so.

@@ -19,8 +19,7 @@ use crate::testing::client::Client;
 use crate::testing::cluster::Cluster;
 
 pub(super) async fn cluster(options: &[&str]) -> Cluster {
-    let cluster = divided(true, options).await;
-    cluster
+    divided(true, options).await
 }
 
 /// Stops a cluster once it has no lock or record.

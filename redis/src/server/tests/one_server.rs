@@ -19,8 +19,7 @@ const SCRIPT: &str = r#"EVAL "return redis.call('publish', 'c', ARGV[1])" 1 k"#;
 
 /// Three proxies at format level 5. Store 1 leads.
 async fn one_server() -> Cluster {
-    let cluster = proxies(&[1]).await;
-    cluster
+    proxies(&[1]).await
 }
 
 /// A client of a store that has sent this command.

@@ -13,8 +13,7 @@ use crate::testing::cluster::Cluster;
 use crate::testing::stores::TwoStores;
 
 async fn cluster() -> Cluster {
-    let cluster = divided(true, &[]).await;
-    cluster
+    divided(true, &[]).await
 }
 
 /// Stops a cluster once no watch is left, which must be well before any could time out.
