@@ -35,7 +35,7 @@ endif
 
 # With an example among them, dependencies have the features that clippy has checked them with.
 DOCUMENTED := --lib --example wire \
-	$(addprefix --bin ,neokv neostore neometa 'bench*' chaos crash migration oracle relay)
+	$(addprefix --bin ,neokv neostore neometa bench chaos crash migration oracle relay)
 
 # Benchmarks look for Valkey and Kvrocks in PATH.
 WITH_PEERS := PATH="$$PATH:$$HOME/.cache/neokv/valkey/bin:$$HOME/.cache/neokv/kvrocks/bin"
@@ -194,25 +194,25 @@ previous-release: ## Build the previous release from git history, for the tests 
 	@dev/scripts/target-dir prepare debug
 	@dev/scripts/previous-release
 
-bench: setup build ## Compare NeoKV with Redis, or also with Valkey and Kvrocks: make bench ARGS=--peers
+bench: setup build ## Compare NeoKV with Redis, Valkey and Kvrocks: make bench ARGS=--peers, or ARGS='--only sweep'
 	@dev/scripts/setup kvrocks
 	$(BUILD) --bin $@
 	@$(WITH_PEERS) "$(BIN_DIR)/$@" $(ARGS)
 
-bench-cluster: build ## Compare a cluster with etcd in one run: make bench-cluster ARGS='--rtt 2ms'
+bench-cluster: setup build ## Compare a cluster with etcd in one run: make bench-cluster ARGS='--rtt 2ms'
 	@dev/scripts/setup etcd
-	$(BUILD) --bin $@ --bin relay
-	@"$(BIN_DIR)/$@" $(ARGS)
+	$(BUILD) --bin bench --bin relay
+	@"$(BIN_DIR)/bench" cluster $(ARGS)
 
 bench-cost: setup build ## Count instructions, allocations and system calls per command: make bench-cost ARGS='--only set'
-	$(BUILD) --bin $@
-	@TMPDIR=/dev/shm "$(BIN_DIR)/$@" $(ARGS)
+	$(BUILD) --bin bench
+	@TMPDIR=/dev/shm "$(BIN_DIR)/bench" cost $(ARGS)
 
 bench-sustained: setup build ## Plot minutes of writes beside Kvrocks, Valkey and the last release
 	@dev/scripts/setup kvrocks
 	$(if $(filter --previous --servers,$(ARGS)),,-dev/scripts/previous-release release)
-	$(BUILD) --bin $@
-	@$(WITH_PEERS) "$(BIN_DIR)/$@" $(ARGS)
+	$(BUILD) --bin bench
+	@$(WITH_PEERS) "$(BIN_DIR)/bench" sustained $(ARGS)
 
 SEARCH_PYTHON := $(HOME)/.cache/neokv/search/python
 

@@ -11,11 +11,12 @@ use std::time::Instant;
 use bytes::BytesMut;
 use neokv_resp::client::encode_command;
 
+use super::Size;
+use super::columns::{self, Column, column, number};
+use super::figures::verdict;
 use super::median;
-use super::single::Size;
-use super::table::verdict;
-use super::throughput::{KEY_SPACE, generator_over, rate_of};
-use super::workloads::{Commands, Load, scaled};
+use super::redis_benchmark::{Commands, KEY_SPACE, Load, generator_over, rate_of};
+use super::scaled;
 use crate::client::Connection;
 use crate::process::Server;
 
@@ -48,11 +49,28 @@ const TESTS: [Test; 5] = [
     Test { name: "messages to 100 subscribers", requests: 20_000, target: 0.7, run: messages },
 ];
 
+/// The median rates of a test.
+struct Row {
+    name: &'static str,
+    target: f64,
+    ours: f64,
+    theirs: f64,
+}
+
+const COLUMNS: &[Column<Row>] = &[
+    column("", "test", 28, |row| row.name.into()),
+    column("per second", "NeoKV", 9, |row| number(Some(row.ours), 0)),
+    column("per second", "Redis", 9, |row| number(Some(row.theirs), 0)),
+    column("per second", "ratio", 5, |row| number(Some(row.ours / row.theirs), 2)),
+    column("per second", "target", 6, |row| number(Some(row.target), 2)),
+    column("", "verdict", 7, |row| verdict(row.ours / row.theirs >= row.target).into()),
+];
+
 /// Measures all rows, NeoKV started with these further arguments, and tells each line.
 pub fn measure(neokv: &[&str], size: Size, mut tell: impl FnMut(&str)) -> io::Result<()> {
     let neokv = Server::neokv(neokv)?;
     let redis = Server::redis(&["--appendonly", "yes", "--appendfsync", "always"])?;
-    tell(&format!("{:<30} {:>9} {:>9} ratio target verdict", "per second", "NeoKV", "Redis"));
+    tell(&columns::header(COLUMNS));
     for Test { name, requests, target, run } in TESTS {
         let requests = scaled(requests, size.scale).max(FEWEST);
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
@@ -60,10 +78,8 @@ pub fn measure(neokv: &[&str], size: Size, mut tell: impl FnMut(&str)) -> io::Re
             theirs.push(run(&redis, requests)?);
             ours.push(run(&neokv, requests)?);
         }
-        let (ours, theirs) = (median(ours), median(theirs));
-        let ratio = if theirs > 0.0 { ours / theirs } else { 0.0 };
-        let verdict = verdict(ratio >= target);
-        tell(&format!("{name:<30} {ours:>9.0} {theirs:>9.0} {ratio:>5.2} {target:>6.2} {verdict}"));
+        let row = Row { name, target, ours: median(ours), theirs: median(theirs) };
+        tell(&columns::line(COLUMNS, &row));
     }
     Ok(())
 }

@@ -37,11 +37,6 @@ pub fn time(text: &str, unit: Duration) -> Result<Duration, String> {
     }
 }
 
-/// Numbers above zero, separated by commas.
-pub fn counts(text: &str) -> Result<Vec<u32>, &'static str> {
-    text.split(',').map(positive).collect()
-}
-
 /// Some of the known names, separated by commas.
 pub fn names(text: &str, known: &[&'static str]) -> Result<Vec<&'static str>, String> {
     let find = |name| known.iter().copied().find(|it| *it == name);

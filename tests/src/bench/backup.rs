@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 
 use neokv_resp::client::Value;
 
+use super::columns::{self, Column, column, number};
 use super::procfs::peak_bytes_of;
-use super::workloads::scaled;
+use super::scaled;
 use crate::process::{Server, built_binary};
 
 /// Keys of the two data sets.
@@ -30,15 +31,29 @@ struct Cost {
     peak_bytes: u64,
 }
 
+struct Row {
+    step: &'static str,
+    small: Cost,
+    large: Cost,
+}
+
+const COLUMNS: &[Column<Row>] = &[
+    column("", "test", 16, |row| row.step.into()),
+    column("seconds", "few", 7, |row| number(Some(row.small.seconds), 2)),
+    column("seconds", "many", 7, |row| number(Some(row.large.seconds), 2)),
+    column("seconds", "ratio", 5, |row| number(Some(row.large.seconds / row.small.seconds), 1)),
+    column("MiB (target: 256)", "peak", 17, |row| {
+        (row.small.peak_bytes.max(row.large.peak_bytes) >> 20).to_string()
+    }),
+];
+
 /// Runs every step once at each size, and prints a line for each step.
 pub fn measure(neokv: &[&str], scale: f64, mut print: impl FnMut(&str)) -> io::Result<()> {
     let [few, many] = SIZES.map(|keys| scaled(keys, scale));
     let (small, large) = (steps(neokv, few)?, steps(neokv, many)?);
-    print(&format!("{:<18}{few:>12} keys{many:>12} keys   ratio   peak MiB (target: 256)", ""));
-    for ((name, small), large) in STEPS.iter().zip(small).zip(large) {
-        let mib = small.peak_bytes.max(large.peak_bytes) >> 20;
-        let (small, large) = (small.seconds, large.seconds);
-        print(&format!("{name:<18}{small:>15.2} s{large:>15.2} s{:>8.1}{mib:>11}", large / small));
+    print(&format!("{few} keys against {many}\n{}", columns::header(COLUMNS)));
+    for ((step, small), large) in STEPS.into_iter().zip(small).zip(large) {
+        print(&columns::line(COLUMNS, &Row { step, small, large }));
     }
     let [small, large] = [small, large].map(|[pipe, .., import]| pipe.seconds / import.seconds);
     print(&format!("speed of import to that of the pipe: {small:.2} and {large:.2} (target: 1)"));

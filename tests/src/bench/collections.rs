@@ -2,17 +2,16 @@
 //! every server syncs before it replies.
 
 use std::io;
-use std::path::Path;
-use std::process::Command;
 
+use super::Size;
 use super::clients::Crowd;
 use super::columns::{self, Column, column};
+use super::figures::verdict;
 use super::median;
-use super::peers::{KVROCKS, VALKEY, version};
-use super::single::Size;
-use super::table::verdict;
-use super::throughput::{generator_over, rate_of};
-use super::workloads::{Commands, Load, scaled};
+use super::node;
+use super::peers::{KVROCKS, VALKEY, start_if_installed};
+use super::redis_benchmark::{Commands, Load, generator_over, rate_of};
+use super::scaled;
 use crate::process::Server;
 
 /// Keys of each type.
@@ -92,11 +91,9 @@ const COLUMNS: &[Column<Row>] = &[
 
 /// Measures all rows, NeoKV started with these further arguments, and prints each line.
 pub fn measure(neokv: &[&str], size: Size, mut print: impl FnMut(&str)) -> io::Result<()> {
-    let [valkey, kvrocks] = [(VALKEY, "1"), (KVROCKS, "50")].map(|(peer, threads)| {
-        let found = version(&peer).map_err(|why| print(&format!("{}: skipped, {why}", peer.name)));
-        found.ok().map(|_| peer.start_with(threads)).transpose()
-    });
-    let servers = [Some(Server::neokv(neokv)?), valkey?, kvrocks?];
+    let valkey = start_if_installed(&VALKEY, "1", &mut print)?;
+    let kvrocks = start_if_installed(&KVROCKS, "50", &mut print)?;
+    let servers = [Some(Server::neokv(neokv)?), valkey, kvrocks];
     let keys = scaled(KEYS, size.scale.min(1.0)).max(1);
     for server in servers.iter().flatten() {
         server.connect()?.call(&["SCRIPT", "LOAD", LIMITER])?;
@@ -151,7 +148,7 @@ fn turn(server: &Server, test: Test, keys: u32, requests: u32) -> io::Result<f64
 fn send(
     server: &Server,
     (kind, requests): (&str, u32),
-    choose: impl Fn(u32, &mut fastrand::Rng) -> (&'static str, u32) + Sync,
+    choose: impl Fn(u32, &mut fastrand::Rng) -> (&'static str, u32),
 ) -> io::Result<f64> {
     let crowd = Crowd {
         clients: CLIENTS,
@@ -169,7 +166,7 @@ fn send(
         },
         is_right: |reply| !reply.is_error(),
     };
-    Ok(crowd.run(server)?.rate)
+    crowd.run(server)
 }
 
 /// The rows for adding and for processing jobs.
@@ -205,22 +202,8 @@ fn bullmq(
 
 /// The rates at which jobs are added and processed.
 pub(super) fn run_bullmq(server: &Server, jobs: u32, prefix: &str) -> io::Result<Vec<f64>> {
-    let home = std::env::var_os("HOME").unwrap_or_default();
-    let mut node = Command::new("node");
-    node.current_dir(Path::new(&home).join(".cache/neokv/clients/node"));
-    node.args([
-        "--input-type=module",
-        "--eval",
-        include_str!("../../applications/bullmq_bench.mjs"),
-    ]);
-    let output =
-        node.env("PREFIX", prefix).args([server.port().to_string(), jobs.to_string()]).output();
-    let output = output
-        .map_err(|it| io::Error::other(format!("failed to run node: {it}; run `make setup`")))?;
-    if !output.status.success() {
-        let errors = String::from_utf8_lossy(&output.stderr);
-        let cause = errors.lines().find(|line| line.contains("Error: ")).unwrap_or(&errors);
-        return Err(io::Error::other(format!("BullMQ failed: {cause}")));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).lines().flat_map(str::parse).collect())
+    let script = include_str!("../../applications/bullmq_bench.mjs");
+    let mut node = node::command(script);
+    node.env("PREFIX", prefix).args([server.port().to_string(), jobs.to_string()]);
+    node::numbers("BullMQ", node)
 }

@@ -4,13 +4,13 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use super::Size;
 use super::clients::Crowd;
 use super::columns::{self, Column, column};
+use super::figures::verdict;
 use super::procfs::{peak_bytes, written_at_rest};
-use super::single::Size;
-use super::table::verdict;
-use super::throughput::{generator_over, rate_of};
-use super::workloads::{Commands, Load, scaled};
+use super::redis_benchmark::{Commands, Load, generator_over, rate_of};
+use super::scaled;
 use super::{median, page_cache, peers};
 use crate::cluster::{self, Cluster};
 use crate::process::Server;

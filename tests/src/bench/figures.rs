@@ -1,6 +1,9 @@
-//! Single numbers with a target, as they are printed below the table.
+//! Single numbers with a target.
 
-use super::table::verdict;
+/// Whether a target has been reached, in the words of the tables.
+pub fn verdict(is_reached: bool) -> &'static str {
+    if is_reached { "reached" } else { "MISSED" }
+}
 
 /// A measured number that should not be larger than its target.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,10 +2,10 @@
 
 use std::io;
 
+use super::Size;
 use super::clients::Crowd;
-use super::single::Size;
-use super::table::verdict;
-use super::workloads::scaled;
+use super::figures::verdict;
+use super::scaled;
 use super::{median, peers};
 use crate::process::Server;
 
@@ -60,7 +60,7 @@ fn document(bytes: usize) -> (String, String) {
 fn run(
     server: &Server,
     requests: u32,
-    line: &(dyn Fn(u32, &mut fastrand::Rng) -> String + Sync),
+    line: &dyn Fn(u32, &mut fastrand::Rng) -> String,
 ) -> io::Result<f64> {
     let crowd = Crowd {
         clients: 50,
@@ -72,5 +72,5 @@ fn run(
         },
         is_right: |reply| !reply.is_error() && reply.as_text().is_some_and(|it| it != "[]"),
     };
-    Ok(crowd.run(server)?.rate)
+    crowd.run(server)
 }

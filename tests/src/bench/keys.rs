@@ -14,14 +14,12 @@ use neokv_resp::client::Value;
 
 use super::clients::Crowd;
 use super::columns::{self, Column, column};
-use super::figures::Figure;
+use super::figures::{Figure, verdict};
+use super::generator::Connection;
 use super::peers::{KVROCKS, VALKEY, ZADD, version};
-use super::procfs::{resident_bytes, written_at_rest};
-use super::table::verdict;
-use super::throughput::{generator_over, rate_of};
-use super::usage::Usage;
-use super::workloads::{Commands, Load, scaled};
-use crate::client::Connection;
+use super::procfs::{processor_time, resident_bytes, written_at_rest};
+use super::redis_benchmark::{Commands, Load, generator_over, rate_of};
+use super::scaled;
 use crate::cluster::Release;
 use crate::process::{Server, built_binary};
 
@@ -237,18 +235,26 @@ fn pass(
 ) -> io::Result<(f64, f64)> {
     let [keys, requests] =
         [test.keys, test.requests].map(|it| scaled(it, scale).max(2 * CLIENTS * PIPELINE));
-    let (clients, pipeline, before) = (CLIENTS, PIPELINE, Usage::of(server)?);
+    let before = processor_time(server)?;
     let rate = if let Some(commands) = test.commands {
-        let load = Load { commands, clients, pipeline, requests };
+        let load = Load { commands, clients: CLIENTS, pipeline: PIPELINE, requests };
         rate_of(generator_over(server, &load, requests, keys))?
     } else {
         let is_right: fn(&Value) -> bool = |reply| !reply.is_error();
-        let crowd = Crowd { clients, pipeline, requests, seed, command: &sorted_set, is_right };
-        crowd.run(server)?.rate
+        let crowd = Crowd {
+            clients: CLIENTS,
+            pipeline: PIPELINE,
+            requests,
+            seed,
+            command: &sorted_set,
+            is_right,
+        };
+        crowd.run(server)?
     };
     std::thread::sleep(delay);
     written_at_rest(server)?;
-    Ok((rate, before.per_command(&Usage::of(server)?, requests).processor_us))
+    let spent = processor_time(server)?.saturating_sub(before);
+    Ok((rate, spent.as_secs_f64() * 1e6 / f64::from(requests)))
 }
 
 /// Queues a ZADD with random scores. The key and its ten members are 16 random bytes each, and

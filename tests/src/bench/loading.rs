@@ -3,15 +3,15 @@
 
 use std::io;
 
+use neokv_resp::client::Value;
+
+use super::Size;
 use super::clients::Crowd;
-use super::figures::Figure;
-use super::larger::{is_ok, key};
+use super::figures::{Figure, verdict};
+use super::generator::Connection;
 use super::procfs::{peak_bytes, written_at_rest, written_bytes};
-use super::single::Size;
-use super::table::verdict;
-use super::workloads::scaled;
+use super::scaled;
 use super::{median, peers};
-use crate::client::Connection;
 use crate::process::Server;
 
 /// MSETs, the keys of each, and the bytes of a value: 2 GB in all.
@@ -87,11 +87,12 @@ impl Loaded {
 
 fn load(server: &Server, batches: u32) -> io::Result<Loaded> {
     let before = written_bytes(server)?;
-    let (command, is_right) = (&mset, is_ok);
+    let command = &mset;
+    let is_right = |reply: &Value| reply.as_text() == Some("OK");
     let crowd =
         Crowd { clients: CLIENTS, pipeline: 1, requests: batches, seed: 1, command, is_right };
     let batch_bytes = f64::from(BATCH) * VALUE as f64;
-    let megabytes_per_second = crowd.run(server)?.rate * batch_bytes / 1e6;
+    let megabytes_per_second = crowd.run(server)? * batch_bytes / 1e6;
     let written = (written_at_rest(server)? - before) as f64 / (f64::from(batches) * batch_bytes);
     let peak_mib = peak_bytes(server)? as f64 / f64::from(1 << 20);
     Ok(Loaded { megabytes_per_second, written, peak_mib })
@@ -99,7 +100,8 @@ fn load(server: &Server, batches: u32) -> io::Result<Loaded> {
 
 /// Queues the MSET of consecutive keys to random bytes.
 fn mset(batch: u32, random: &mut fastrand::Rng, connection: &mut Connection) {
-    let keys: Vec<String> = (0..BATCH).map(|at| key(batch * BATCH + at)).collect();
+    let keys: Vec<String> =
+        (0..BATCH).map(|at| format!("larger:{:09}", batch * BATCH + at)).collect();
     let mut values = vec![0; keys.len() * VALUE];
     random.fill(&mut values);
     let pairs = keys.iter().zip(values.chunks(VALUE)).flat_map(|(key, it)| [key.as_bytes(), it]);

@@ -1,74 +1,78 @@
-//! The benchmark table: NeoKV against Redis on the same machine, in the same run, under the same
-//! load generator.
+//! The benchmarks. Each compares NeoKV with a peer or with itself, on one machine and in one run.
 //!
-//! Absolute figures of a shared two-core machine vary from run to run; ratios vary less. So each
-//! workload runs on both servers in turn, several rounds, and the medians are divided. A write is
-//! compared with `redis-server --appendonly yes --appendfsync always`, which promises what NeoKV's
-//! default promises (an OK is on the disk); a read is compared with plain `redis-server`.
-//!
-//! System calls are counted with `perf` or `strace` in a separate short round, and shown as `-` if
-//! neither is available.
+//! Absolute figures of a shared two-core machine vary from run to run; ratios vary less. So the
+//! systems take turns for several rounds, and the medians are divided. Every peer syncs each write
+//! before it replies, as NeoKV does.
 //!
 //! | module | what it is |
 //! | --- | --- |
-//! | [`arguments`] | command lines |
-//! | [`workloads`] | the rows of the table |
-//! | [`throughput`] | runs them with `redis-benchmark` |
-//! | [`procfs`], [`usage`], [`syscalls`] | what serving them costs the server's process |
-//! | [`table`], `columns` | the table |
-//! | [`peers`] | a shorter table, beside Redis, Valkey and Kvrocks |
-//! | [`single`], [`figures`] | a large DEL, a restart after a kill, memory, bytes written |
-//! | [`applications`] | transactions, scripts, a queue, a stream and messages |
-//! | [`backup`] | backup, restore, export and import |
-//! | [`proportion`] | inserts into ten million keys, and samples of large sets |
-//! | [`queues`] | queues that run for minutes, are drained, or have many blocked consumers |
-//! | [`ranks`] | ranks, counts and offsets in large sorted sets |
-//! | [`tenants`] | one namespace beside another that does its worst |
-//! | [`restart`] | the longest start after many kills under load |
-//! | [`regions`] | what many Regions cost |
-//! | [`clients`] | clients of our own, for what follows |
-//! | [`larger`], `page_cache` | a data set larger than memory |
-//! | [`loading`] | loading such a data set, beside Kvrocks |
-//! | [`disk`] | such a data set on a disk that takes time, beside Kvrocks |
-//! | [`collections`] | small collections, a script and BullMQ, beside Valkey and Kvrocks |
-//! | [`keys`] | writes over many keys, with CPU time, memory and disk, beside the same |
-//! | [`json`] | a path of JSON documents, beside Kvrocks |
-//! | [`journal`] | the change journal, its feed, and the tools that follow it |
+//! | [`program`], [`arguments`] | the command line, and the table of all benchmarks |
+//! | `generator`, `clients` | the load generator, and its clients for one server |
+//! | `redis_benchmark`, `node` | load from stock clients |
+//! | [`procfs`] | what serving it costs the server's process |
+//! | `columns`, `figures` | tables, and single figures with a target |
+//! | `peers` | common commands, beside Redis, Valkey and Kvrocks |
+//! | [`sweep`] | every command, beside Valkey and Kvrocks; `neoctl` on a million keys |
+//! | `shared` | one connection for many tasks |
+//! | `applications` | transactions, scripts, a queue, a stream and messages |
+//! | `backup` | backup, restore, export and import |
+//! | `proportion` | inserts into ten million keys, and samples of large sets |
+//! | `queues` | queues that run for minutes, are drained, or have many blocked consumers |
+//! | `ranks` | ranks, counts and offsets in large sorted sets |
+//! | `tenants` | one namespace beside another that does its worst |
+//! | `loading` | loading more data than fits in memory, beside Kvrocks |
+//! | `disk`, `page_cache` | such a data set on a disk that takes time, beside Kvrocks |
+//! | `collections` | small collections, a script and BullMQ, beside Valkey and Kvrocks |
+//! | `keys` | writes over many keys, with CPU time, memory and disk, beside the same |
+//! | `json` | a path of JSON documents, beside Kvrocks |
+//! | `journal` | the change journal, its feed, and the tools that follow it |
 //! | [`cluster`] | a cluster beside etcd |
 //! | [`cost`] | instructions and other counts that repeat |
 //! | [`sustained`] | minutes of writes beside paced clients, with plots |
 
-pub mod applications;
+mod applications;
 pub mod arguments;
-pub mod backup;
-pub mod clients;
+mod backup;
+mod clients;
 pub mod cluster;
-pub mod collections;
+mod collections;
 mod columns;
 pub mod cost;
-pub mod disk;
+mod disk;
 pub mod figures;
-pub mod journal;
-pub mod json;
-pub mod keys;
-pub mod larger;
-pub mod loading;
+mod generator;
+mod journal;
+mod json;
+mod keys;
+mod loading;
+mod node;
 mod page_cache;
-pub mod peers;
+mod peers;
 pub mod procfs;
-pub mod proportion;
-pub mod queues;
-pub mod ranks;
-pub mod regions;
-pub mod restart;
-pub mod single;
+pub mod program;
+mod proportion;
+mod queues;
+mod ranks;
+mod redis_benchmark;
+mod shared;
 pub mod sustained;
-pub mod syscalls;
-pub mod table;
-pub mod tenants;
-pub mod throughput;
-mod usage;
-pub mod workloads;
+pub mod sweep;
+mod tenants;
+
+/// How often and how large the measurements are.
+#[derive(Clone, Copy, Debug)]
+pub struct Size {
+    /// Rounds of which the median is taken.
+    pub rounds: usize,
+    /// One for the sizes that the targets are for.
+    pub scale: f64,
+}
+
+/// A count for runs of another size than the usual one.
+#[expect(clippy::cast_possible_truncation, reason = "`as` keeps a count within its type")]
+pub fn scaled(count: u32, scale: f64) -> u32 {
+    (f64::from(count) * scale) as u32
+}
 
 /// The middle of some measurements; of an even number the lower of the two middles. Zero of none.
 pub fn median(mut values: Vec<f64>) -> f64 {

@@ -13,8 +13,8 @@ use neokv_resp::client::Value;
 
 use super::columns::{self, Column, column};
 use super::median;
-use super::throughput::{KEY_SPACE, generator_over, rate_of};
-use super::workloads::{Commands, Load, scaled};
+use super::redis_benchmark::{Commands, KEY_SPACE, Load, generator_over, rate_of};
+use super::scaled;
 use crate::process::Server;
 
 /// Seconds of one server's turn.
@@ -43,6 +43,21 @@ impl Peer {
     /// Starts it with this thread count.
     pub(super) fn start_with(&self, threads: &str) -> io::Result<Server> {
         (self.start)(&[self.arguments, &[self.threads.0, threads]].concat())
+    }
+}
+
+/// Starts a peer with this thread count, or says why it is skipped.
+pub(super) fn start_if_installed(
+    peer: &Peer,
+    threads: &str,
+    mut print: impl FnMut(&str),
+) -> io::Result<Option<Server>> {
+    match version(peer) {
+        Ok(_) => peer.start_with(threads).map(Some),
+        Err(why) => {
+            print(&format!("{}: skipped, {why}", peer.name));
+            Ok(None)
+        }
     }
 }
 
@@ -86,18 +101,39 @@ const HSET: Commands = Commands::Words(&["hset", "hash:__rand_int__", "field", V
 pub(super) const ZADD: Commands =
     Commands::Words(&["zadd", "zset:__rand_int__", "__rand_int__", "member"]);
 
-/// The rows: name, commands, clients and pipeline depth.
-const TESTS: [(&str, Commands, u32, u32); 9] = [
-    ("set", Commands::Test("set"), 1, 1),
-    ("set", Commands::Test("set"), 50, 1),
-    ("set", Commands::Test("set"), 50, 16),
-    ("get", Commands::Test("get"), 50, 1),
-    ("get", Commands::Test("get"), 50, 16),
-    ("incr", Commands::Test("incr"), 50, 16),
-    ("hset", HSET, 50, 16),
-    ("zadd", ZADD, 50, 16),
-    ("mset", Commands::Test("mset"), 50, 16),
+/// A row of the table.
+#[derive(Clone, Copy)]
+struct Test {
+    name: &'static str,
+    commands: Commands,
+    clients: u32,
+    pipeline: u32,
+    /// Whether it needs an element in the list of LPUSH for each request.
+    needs_list: bool,
+}
+
+const fn test(name: &'static str, commands: Commands, clients: u32, pipeline: u32) -> Test {
+    Test { name, commands, clients, pipeline, needs_list: false }
+}
+
+const TESTS: [Test; 13] = [
+    test("set", Commands::Test("set"), 1, 1),
+    test("set", Commands::Test("set"), 50, 1),
+    test("set", Commands::Test("set"), 50, 16),
+    test("get", Commands::Test("get"), 50, 1),
+    test("get", Commands::Test("get"), 50, 16),
+    test("incr", Commands::Test("incr"), 50, 16),
+    test("hset", HSET, 50, 16),
+    test("zadd", ZADD, 50, 16),
+    test("mset", Commands::Test("mset"), 50, 16),
+    test("lpush", Commands::Test("lpush"), 50, 16),
+    Test { needs_list: true, ..test("rpop", Commands::Test("rpop"), 50, 16) },
+    test("sadd", Commands::Test("sadd"), 50, 16),
+    // The built-in test pushes a list of its own before each run, which would be measured too.
+    Test { needs_list: true, ..test("lrange_100", Commands::Words(LRANGE), 50, 1) },
 ];
+
+const LRANGE: &[&str] = &["lrange", "mylist", "0", "99"];
 
 /// One running server.
 struct Instance {
@@ -114,7 +150,7 @@ struct Score {
     rate: f64,
 }
 
-/// A row of the table.
+/// The results of a test.
 struct Row {
     name: &'static str,
     load: Load,
@@ -146,7 +182,7 @@ impl Row {
 
 /// The columns, from left to right.
 const COLUMNS: &[Column<Row>] = &[
-    column("", "test", 4, |row| row.name.into()),
+    column("", "test", 10, |row| row.name.into()),
     column("", "pipe", 4, |row| row.load.pipeline.to_string()),
     column("", "clients", 7, |row| row.load.clients.to_string()),
     column("commands/s", "NeoKV", 7, |row| row.rate(None)),
@@ -163,7 +199,7 @@ const COLUMNS: &[Column<Row>] = &[
 
 /// The names of the rows.
 pub fn tests() -> Vec<&'static str> {
-    let mut names = TESTS.map(|(name, ..)| name).to_vec();
+    let mut names = TESTS.map(|test| test.name).to_vec();
     names.dedup();
     names
 }
@@ -196,13 +232,14 @@ pub fn measure(
         load_keys(&instance.server, read_keys)?;
     }
     print(&format!("\nmedians of {rounds} rounds\n{}", columns::header(COLUMNS)));
-    for (name, commands, clients, pipeline) in TESTS.into_iter().filter(|it| names.contains(&it.0))
-    {
+    for test in TESTS.into_iter().filter(|it| names.contains(&it.name)) {
+        let Test { name, commands, clients, pipeline, needs_list } = test;
         // The smallest run: two full pipelines from every client.
         let requests = (2 * clients * pipeline).max(100);
         let load = Load { commands, clients, pipeline, requests };
         let keys = if name == "get" { read_keys } else { KEY_SPACE };
-        let scores = run_rounds(&instances, &Turn { load, keys, seconds: TURN * scale }, rounds)?;
+        let turn = Turn { load, keys, needs_list, seconds: TURN * scale };
+        let scores = run_rounds(&instances, &turn, rounds)?;
         print(&columns::line(COLUMNS, &Row { name, load, scores }));
     }
     Ok(())
@@ -229,7 +266,7 @@ pub(super) fn version(peer: &Peer) -> Result<String, String> {
 }
 
 /// Writes the first `count` keys that `redis-benchmark` reads.
-fn load_keys(server: &Server, count: u32) -> io::Result<()> {
+pub(super) fn load_keys(server: &Server, count: u32) -> io::Result<()> {
     let mut connection = server.connect()?;
     for batch in 0..count.div_ceil(LOAD_BATCH) {
         let numbers = batch * LOAD_BATCH..count.min((batch + 1) * LOAD_BATCH);
@@ -247,12 +284,17 @@ struct Turn {
     /// Its request count is the minimum.
     load: Load,
     keys: u32,
+    needs_list: bool,
     seconds: f64,
 }
 
 impl Turn {
     /// Returns the rate, and the request count that would have filled the turn.
     fn run(&self, server: &Server, requests: u32) -> io::Result<(f64, u32)> {
+        if self.needs_list {
+            let push = Load { commands: Commands::Test("lpush"), pipeline: 64, ..self.load };
+            rate_of(generator_over(server, &push, requests, self.keys))?;
+        }
         let began = Instant::now();
         let rate = rate_of(generator_over(server, &self.load, requests, self.keys))?;
         let fitting = scaled(requests, self.seconds / began.elapsed().as_secs_f64());

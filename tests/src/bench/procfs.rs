@@ -18,8 +18,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// its own clock does.
 const TICK: Duration = Duration::from_millis(10);
 
-/// How often each thread has left its processor, by the thread's id.
-pub type Switches = BTreeMap<u32, u64>;
+/// A counter of each thread, by the thread's id.
+pub type PerThread = BTreeMap<u32, u64>;
 
 /// Memory that is mapped and backed, bytes.
 pub fn resident_bytes(server: &Server) -> io::Result<u64> {
@@ -97,13 +97,26 @@ pub fn threads_named(server: &Server, name: &str) -> io::Result<Vec<u32>> {
 }
 
 /// The context switches of every thread that runs now.
-pub fn switches(server: &Server) -> io::Result<Switches> {
-    let mut found = Switches::new();
+pub fn switches(server: &Server) -> io::Result<PerThread> {
+    of_each_thread(server, "status", switches_in)
+}
+
+/// The nanoseconds that each of them has run. They are far finer than [`processor_time`].
+pub fn run_times(server: &Server) -> io::Result<PerThread> {
+    of_each_thread(server, "schedstat", |text| number_behind(text, ""))
+}
+
+fn of_each_thread(
+    server: &Server,
+    file: &str,
+    parse: fn(&str) -> Option<u64>,
+) -> io::Result<PerThread> {
+    let mut found = PerThread::new();
     for entry in std::fs::read_dir(format!("/proc/{}/task", pid(server)?))? {
         let name = entry?.file_name();
         let thread = name.to_str().and_then(|name| name.parse().ok());
         let thread = thread.ok_or_else(|| io::Error::other(format!("no thread: {name:?}")))?;
-        match understood(server, &format!("task/{thread}/status"), switches_in) {
+        match understood(server, &format!("task/{thread}/{file}"), parse) {
             Ok(count) => drop(found.insert(thread, count)),
             // A thread may end between the two looks. (ESRCH: while its file was open.)
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -114,9 +127,9 @@ pub fn switches(server: &Server) -> io::Result<Switches> {
     Ok(found)
 }
 
-/// How many switches lie between two looks. A thread that is new counts with all of its own, one
-/// that has ended counts nothing: what it did after the first look is not known.
-pub fn switches_between(before: &Switches, after: &Switches) -> u64 {
+/// What a counter has gained between two looks. A thread that is new counts with all of its own,
+/// one that has ended counts nothing: what it did after the first look is not known.
+pub fn gained(before: &PerThread, after: &PerThread) -> u64 {
     let of_thread = |(thread, count): (&u32, &u64)| {
         let earlier = before.get(thread).copied().unwrap_or(0);
         // A smaller count than before is a new thread that has got the id of one that has ended.
@@ -170,7 +183,7 @@ fn pid(server: &Server) -> io::Result<u32> {
 mod tests {
     use std::time::Duration;
 
-    use super::{Switches, number_behind, processor_time_in, switches_between, switches_in};
+    use super::{PerThread, gained, number_behind, processor_time_in, switches_in};
 
     /// Lines of a `redis-server` that has served 50,000 commands.
     const STAT: &str = "5258 (redis-server) S 5253 5253 4184 0 -1 4194560 1099 0 0 0 4 38 7 9 20 0 \
@@ -208,10 +221,10 @@ mod tests {
 
     #[test]
     fn switches_between_two_looks_count_threads_that_come_and_go() {
-        let before = Switches::from([(1, 100), (2, 50), (3, 70)]);
+        let before = PerThread::from([(1, 100), (2, 50), (3, 70)]);
         // Thread 2 has ended, thread 3 too and a new one has its id, thread 4 is new.
-        let after = Switches::from([(1, 130), (3, 5), (4, 8)]);
-        assert_eq!(switches_between(&before, &after), 30 + 5 + 8);
-        assert_eq!(switches_between(&after, &after), 0);
+        let after = PerThread::from([(1, 130), (3, 5), (4, 8)]);
+        assert_eq!(gained(&before, &after), 30 + 5 + 8);
+        assert_eq!(gained(&after, &after), 0);
     }
 }

@@ -3,11 +3,11 @@
 use std::io;
 use std::time::Instant;
 
+use super::Size;
+use super::figures::verdict;
 use super::median;
-use super::single::Size;
-use super::table::verdict;
-use super::throughput::{generator_over, rate_of};
-use super::workloads::{Commands, Load, scaled};
+use super::redis_benchmark::{Commands, Load, generator_over, rate_of};
+use super::scaled;
 use crate::client::Connection;
 use crate::process::Server;
 

@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use neokv_resp::client::Value;
 
+use super::Size;
 use super::applications::join;
-use super::figures::Figure;
+use super::figures::{Figure, verdict};
 use super::median;
-use super::single::Size;
-use super::table::verdict;
-use super::workloads::scaled;
+use super::scaled;
 use crate::client::Connection;
 use crate::process::Server;
 

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use neokv_resp::client::Value;
 
+use super::Size;
 use super::columns::{self, Column, column};
+use super::figures::verdict;
 use super::median;
-use super::single::Size;
-use super::table::verdict;
-use super::workloads::scaled;
+use super::scaled;
 use crate::client::Connection;
 use crate::process::Server;
 

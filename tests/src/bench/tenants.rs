@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use neokv_resp::client::Value;
 
+use super::Size;
 use super::applications::join;
+use super::figures::verdict;
 use super::median;
-use super::single::Size;
-use super::table::verdict;
 use crate::client::Connection;
 use crate::cluster::{Cluster, Options, PATIENCE};
 

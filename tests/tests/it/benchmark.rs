@@ -2,15 +2,13 @@
 
 use std::process::Command;
 
-use neokv_tests::process::built_binary;
+use neokv_resp::client::Value;
+use neokv_tests::bench::sweep;
+use neokv_tests::process::{Server, built_binary};
 
 /// What the benchmark prints with these arguments.
 fn bench(arguments: &[&str]) -> String {
-    output_of("bench", arguments)
-}
-
-fn output_of(program: &str, arguments: &[&str]) -> String {
-    let output = Command::new(built_binary(program).unwrap()).args(arguments).output().unwrap();
+    let output = Command::new(built_binary("bench").unwrap()).args(arguments).output().unwrap();
     let (text, errors) =
         (String::from_utf8(output.stdout).unwrap(), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{text}{errors}");
@@ -18,40 +16,11 @@ fn output_of(program: &str, arguments: &[&str]) -> String {
 }
 
 #[test]
-fn every_column_of_the_table_is_filled_for_both_servers() {
-    for (test, rows) in [("set", 3), ("lrange_100", 1)] {
-        let text =
-            bench(&["--rounds", "1", "--scale", "0.01", "--only", test, "--", "--sync", "no"]);
-        let lines: Vec<&str> = text.lines().collect();
-        let titles = lines.iter().position(|line| line.starts_with("test ")).unwrap();
-        let columns = lines[titles].split_whitespace().count();
-        assert_eq!(columns, 15, "{text}");
-        assert_eq!(lines.len(), titles + 1 + rows, "{text}");
-        for line in &lines[titles + 1..] {
-            let cells: Vec<&str> = line.split_whitespace().collect();
-            assert_eq!(cells.len(), columns, "{line}");
-            assert_eq!(cells[0], test);
-            // Throughput, processor time, switches and system calls of both servers; what counts
-            // system calls is not on every machine.
-            for at in [4, 5, 9, 10, 11, 12, 13, 14] {
-                let is_absent = at >= 13 && cells[at] == "-";
-                let number = cells[at].parse::<f64>();
-                assert!(is_absent || number.is_ok_and(f64::is_finite), "{}: {line}", cells[at]);
-            }
-            // A server that serves has read and answered.
-            for at in [4, 5] {
-                assert!(cells[at].parse::<f64>().unwrap() > 0.0, "{line}");
-            }
-        }
-    }
-}
-
-#[test]
 fn peers_are_measured_where_installed_and_skipped_otherwise() {
     let text = bench(&["--peers", "--rounds", "1", "--scale", "0.01", "--", "--sync", "no"]);
     let lines: Vec<&str> = text.lines().collect();
     let titles = lines.iter().position(|line| line.starts_with("test ")).unwrap();
-    assert_eq!(lines.len(), titles + 1 + 9, "{text}");
+    assert_eq!(lines.len(), titles + 1 + 13, "{text}");
     assert!(text.starts_with("Redis: Redis server v="), "{text}");
     for line in &lines[titles + 1..] {
         let cells: Vec<&str> = line.split_whitespace().collect();
@@ -66,28 +35,62 @@ fn peers_are_measured_where_installed_and_skipped_otherwise() {
     }
 }
 
-#[test]
-fn every_single_figure_has_a_value_and_a_target() {
-    let text = bench(&["--rounds", "1", "--scale", "0.01", "--only", "single"]);
-    let lines: Vec<&str> = text.lines().filter(|line| !line.is_empty()).collect();
-    let expected = [
-        ("DEL of a hash of 10000 fields", "(target: 1 at most)"),
-        ("start to serving, after SIGKILL with 10000 keys of 64 bytes", "(target: 2 at most)"),
-        ("resident memory after 10000 keys of 64 bytes", "(target: 220 at most)"),
-        ("written per byte of user data, 10000 keys of 64 bytes", "(target: 3 at most)"),
-    ];
-    assert_eq!(lines.len(), expected.len(), "{text}");
-    for (line, (what, target)) in lines.iter().zip(expected) {
-        let rest = line.strip_prefix(what).unwrap_or_else(|| panic!("{what}: {line}"));
-        let value: f64 = rest.split_whitespace().next().unwrap().parse().unwrap();
-        assert!(value > 0.0 && line.contains(target), "{line}");
+/// The commands of a `COMMAND` reply that read or write data, subcommands as two words.
+fn data_commands(commands: &Value, found: &mut Vec<String>) {
+    let Value::Array(commands) = commands else { panic!("{commands:?}") };
+    for command in commands {
+        let Value::Array(fields) = command else { panic!("{command:?}") };
+        let text = format!("{:?} {:?}", fields[2], fields[6]);
+        let name = fields[0].as_text().unwrap();
+        let has_data = ["\"write\"", "\"readonly\""].iter().any(|it| text.contains(it));
+        // `make bench-search` has search. The others load libraries, or are sent only by neoctl.
+        let is_other = ["ft.", "function|", "importapply"].iter().any(|it| name.starts_with(it));
+        if (has_data || ["eval", "evalsha", "fcall"].contains(&name)) && !is_other {
+            found.push(name.replace('|', " ").to_uppercase());
+        }
+        data_commands(&fields[9], found);
     }
+}
+
+#[test]
+fn the_sweep_has_a_row_for_every_data_command() {
+    let server = Server::neokv(&[]).unwrap();
+    let mut missing = Vec::new();
+    data_commands(&server.connect().unwrap().words("COMMAND").unwrap(), &mut missing);
+    assert!(missing.len() > 200, "{missing:?}");
+    for command in sweep::rows::all().flat_map(|request| request.commands()) {
+        missing.retain(|name| !format!("{command} ").starts_with(&format!("{name} ")));
+    }
+    assert!(missing.is_empty(), "add these to tests/src/bench/sweep/rows.txt: {missing:?}");
+}
+
+#[test]
+fn every_row_of_the_sweep_runs() {
+    let text = bench(&["--only", "sweep", "--rounds", "1", "--scale", "0.01"]);
+    let rows = text.lines().filter(|line| line.contains("  small  ") || line.contains("  large  "));
+    assert_eq!(rows.count(), sweep::rows::all().count(), "{text}");
+}
+
+#[test]
+fn every_tool_has_a_time() {
+    let text = bench(&["--only", "tools", "--scale", "0.001"]);
+    for row in text.lines().skip(2) {
+        assert!(!numbers(&row[42..]).is_empty(), "{text}");
+    }
+}
+
+#[test]
+fn a_shared_connection_has_six_rates() {
+    let text = bench(&["--only", "shared", "--rounds", "1", "--scale", "0.02"]);
+    let rows = Vec::from_iter(text.lines().skip_while(|line| !line.starts_with("test ")).skip(1));
+    assert_eq!(rows.len(), 6, "{text}");
+    assert!(rows.iter().all(|row| numbers(&row[25..])[0] > 0.0), "{text}");
 }
 
 #[test]
 fn every_application_has_two_rates_and_a_target() {
     let text = bench(&["--rounds", "1", "--scale", "0.01", "--only", "applications"]);
-    let rows: Vec<&str> = text.trim().lines().skip(1).collect();
+    let rows: Vec<&str> = text.trim().lines().skip(2).collect();
     assert_eq!(rows.len(), 5, "{text}");
     for row in rows {
         let cells: Vec<&str> = row.split_whitespace().rev().collect();
@@ -140,40 +143,10 @@ fn a_slow_disk_has_seven_rates_and_the_memory() {
 fn every_step_of_a_backup_has_two_times_and_its_memory() {
     let text = bench(&["--scale", "0.001", "--only", "backup"]);
     let lines: Vec<&str> = text.trim().lines().collect();
-    assert_eq!(lines.len(), 8, "{text}");
-    for line in &lines[1..7] {
+    assert_eq!(lines.len(), 10, "{text}");
+    for line in &lines[3..9] {
         let numbers = line.split_whitespace().filter(|cell| cell.parse::<f64>().is_ok());
         assert_eq!(numbers.count(), 4, "{line}");
-    }
-}
-
-#[test]
-fn the_longest_start_is_found_among_many() {
-    let text = bench(&["--scale", "0.002", "--only", "restart"]);
-    let rest = text.strip_prefix("start to serving, the longest after 12 SIGKILLs under load");
-    let took: f64 = rest.unwrap().split_whitespace().next().unwrap().parse().unwrap();
-    assert!(took > 0.0, "{text}");
-}
-
-#[test]
-fn a_data_set_larger_than_memory_has_a_pause_a_ratio_and_a_budget() {
-    let other = built_binary("neokv").unwrap();
-    let other = other.to_str().unwrap();
-    let own = ["--larger-than-memory", "--rounds", "1", "--scale", "0.01"];
-    let text = bench(&[&own[..], &["--against", other, "--", "--sync", "no"]].concat());
-    let lines: Vec<Vec<&str>> =
-        text.lines().map(|line| line.split_whitespace().collect()).collect();
-    let rows: Vec<&[&str]> = lines[2..6].iter().map(|line| &line[..2]).collect();
-    assert_eq!(rows, [["set", "1"], ["set", "16"], ["get", "1"], ["get", "16"]], "{text}");
-    for line in &lines[2..6] {
-        for at in [2, 3, 6, 7] {
-            assert!(line[at].parse::<f64>().is_ok_and(|number| number > 0.0), "{line:?}");
-        }
-    }
-    assert_eq!(lines.len(), 8, "{text}");
-    for line in &lines[6..] {
-        let value = line.iter().find_map(|word| word.parse::<f64>().ok()).unwrap();
-        assert!(value > 10.0 && line.contains(&"256"), "{line:?}");
     }
 }
 
@@ -221,26 +194,10 @@ fn a_load_has_a_rate_bytes_written_and_peak_memory() {
 }
 
 #[test]
-fn a_cluster_is_measured_beside_a_single_server() {
-    let text = output_of("bench-cluster", &["--rounds", "1", "--scale", "0.2", "--only", "alone"]);
-    let lines: Vec<&str> = text.lines().collect();
-    let [_, _, titles, one, some, many, idle] = lines[..] else { panic!("{text}") };
-    for (line, clients) in [(one, "1"), (some, "64"), (many, "256")] {
-        assert_eq!(line.len(), titles.len(), "{text}");
-        let cells: Vec<&str> = line.split_whitespace().collect();
-        assert_eq!(cells[..4], ["alone", clients, "1", "alone"], "{line}");
-        // Both systems answered, and it took them time.
-        for at in [4, 5, 8, 9, 10, 12, 13] {
-            assert!(cells[at].parse::<f64>().unwrap() > 0.0, "{}: {line}", cells[at]);
-        }
-    }
-    assert!(idle.starts_with("floor: ") && idle.contains("; idle: NeoKV "), "{idle}");
-}
-
-#[test]
 fn no_request_to_a_cluster_is_faster_than_its_round_trip() {
-    let arguments = "--rtt 10ms --no-etcd --regions 1 --clients 8 --rounds 1 --seconds 200ms";
-    let text = output_of("bench-cluster", &arguments.split(' ').collect::<Vec<_>>());
+    let arguments =
+        "cluster --rtt 10ms --no-etcd --regions 1 --clients 8 --rounds 1 --seconds 200ms";
+    let text = bench(&arguments.split(' ').collect::<Vec<_>>());
     let rows: Vec<Vec<&str>> = text.lines().map(|it| it.split_whitespace().collect()).collect();
     assert_eq!(rows.len(), 8, "{text}");
     let floor: f64 = rows[7][1].parse().unwrap();
@@ -265,14 +222,16 @@ fn every_figure_of_the_journal_has_a_value_and_a_verdict() {
 #[test]
 fn a_wrong_option_is_named() {
     for (arguments, error) in [
-        ("--rtt fast", "invalid --rtt `fast`: expected a duration"),
-        ("--rtt 2ms --only idle", "the test idle does not support --rtt"),
-        ("--clients 8,0", "invalid --clients `8,0`: expected a number above 0"),
-        ("--scale inf", "invalid --scale `inf`"),
+        ("cluster --rtt fast", "'fast' for '--rtt <TIME>': expected a duration"),
+        ("cluster --rtt 2ms --only idle", "the test idle does not support --rtt"),
+        ("cluster --clients 8,0", "expected a number above 0"),
+        ("cluster --only st", "expected some of set, get, evalsha"),
+        ("--only st", "shared, sweep"),
+        ("--scale inf", "'inf' for '--scale <X>'"),
         ("--programs missing", "the directory has neither neokv nor neostore"),
-        ("--rounds", "--rounds needs a value"),
+        ("--rounds", "a value is required for '--rounds <N>'"),
     ] {
-        let mut command = Command::new(built_binary("bench-cluster").unwrap());
+        let mut command = Command::new(built_binary("bench").unwrap());
         let output = command.args(arguments.split(' ')).output().unwrap();
         assert_eq!(output.status.code(), Some(2));
         assert!(String::from_utf8_lossy(&output.stderr).contains(error), "{output:?}");
@@ -280,22 +239,8 @@ fn a_wrong_option_is_named() {
 }
 
 #[test]
-fn a_test_that_does_not_exist_is_refused() {
-    for (program, tests) in [("bench", ["set", "single"]), ("bench-cluster", ["set", "regions"])] {
-        let output = Command::new(built_binary(program).unwrap()).args(["--only", "st"]).output();
-        let output = output.unwrap();
-        assert_eq!(output.status.code(), Some(2));
-        let errors = String::from_utf8(output.stderr).unwrap();
-        assert!(tests.iter().all(|test| errors.contains(test)), "{errors}");
-    }
-}
-
-#[test]
 fn costs_are_counted_under_valgrind() {
-    let mut command = Command::new(built_binary("bench-cost").unwrap());
-    let output = command.args(["--only", "entry", "--scale", "0.01"]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    let text = String::from_utf8(output.stdout).unwrap();
+    let text = bench(&["cost", "--only", "entry", "--scale", "0.01"]);
     let cells = text.lines().last().unwrap().strip_prefix("entry").unwrap().split_whitespace();
     let cells: Vec<f64> = cells.map(|cell| cell.parse().unwrap()).collect();
     let [_, _, instructions, allocations, system_calls, switches] = cells[..] else { panic!() };

@@ -134,6 +134,7 @@ const HOMES: &[(&str, &[&str])] = &[
             "neoctl",
             "neotui",
             "neokv-release",
+            "neokv-tests",
             "neokv-simulation",
         ],
     ),

@@ -10,7 +10,7 @@ use neokv_encoding::slot::{SLOTS, SlotRange};
 use super::super::figures::Figure;
 use super::super::median;
 use super::super::procfs::{peak_bytes, processor_time};
-use super::super::workloads::scaled;
+use super::super::scaled;
 use super::growth::growth;
 use super::load::paced;
 use super::systems::connect;
@@ -31,7 +31,7 @@ pub const MEASURES: &[(&str, Measure)] = &[
 ];
 
 /// How long nothing must change for a cluster to be at rest.
-pub(super) const QUIET: Duration = Duration::from_secs(5);
+pub(in crate::bench) const QUIET: Duration = Duration::from_secs(5);
 
 /// Writes per second under which three and six stores are compared.
 const RATE: u32 = 2_000;

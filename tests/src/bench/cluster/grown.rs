@@ -3,8 +3,8 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::super::table::verdict;
-use super::super::workloads::scaled;
+use super::super::figures::verdict;
+use super::super::scaled;
 use super::elastic::QUIET;
 use super::growth::load;
 use super::load::{Request, fill, round};

@@ -9,7 +9,7 @@ use neokv_encoding::region::Descriptor;
 
 use super::super::figures::Figure;
 use super::super::procfs::bytes_in;
-use super::super::workloads::scaled;
+use super::super::scaled;
 use super::client::Client;
 use super::elastic::{QUIET, figure, start};
 use super::systems::connect;

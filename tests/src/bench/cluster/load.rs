@@ -1,18 +1,13 @@
-//! The load generator: the same for every system.
-//!
-//! All clients are tasks of one thread, as in `redis-benchmark`: on a machine of two cores a thread
-//! for each would take from the servers what it costs to wake it. Each client sends one request,
-//! waits for its answer, looks at it, and sends the next. A round ends by the clock, so that a slow
-//! system is not measured for longer than a fast one.
+//! The load: the same for every system. Each client sends one request, waits for its answer, looks
+//! at it, and sends the next.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::io;
-use std::time::{Duration, Instant};
-
-use futures_util::future::try_join_all;
+use std::time::Duration;
 
 use super::client::Client;
 use super::systems::System;
+use crate::bench::generator::{Due, End, Generator, Pace};
 use crate::bench::procfs::own_processor_time;
 
 /// Keys that the clients choose from.
@@ -20,7 +15,7 @@ const KEYS: u32 = 20_000;
 /// Bytes of each value.
 pub(super) const VALUE: usize = 64;
 /// Writes in a pipeline.
-const PIPELINE: usize = 256;
+const PIPELINE: u32 = 256;
 /// Clients that write every key once.
 const FILLERS: u32 = 256;
 
@@ -57,13 +52,9 @@ pub struct Round {
 
 /// Writes every key once, so that reads find something.
 pub async fn fill(system: &System) -> io::Result<()> {
-    let next = Cell::new(0);
-    let key = |_: &mut fastrand::Rng| {
-        let key = next.get();
-        next.set(key + 1);
-        (key < KEYS).then_some(key)
-    };
-    clients(&mut system.clients(FILLERS).await?, Request::Set, 0, key).await.map(drop)
+    let mut clients = system.clients(FILLERS).await?;
+    let generator = Generator::new(Pace::Pipeline(1), End::Requests(KEYS.into()));
+    send(&generator, &mut clients, Request::Set, |number| number).await.map(drop)
 }
 
 /// So many clients send requests for so long.
@@ -79,10 +70,10 @@ pub async fn round(
         Ok((system.processor_time()?, own_processor_time()? + system.relay_time()?))
     };
     let before = spent()?;
-    let began = Instant::now();
-    let key = |random: &mut fastrand::Rng| (began.elapsed() < time).then(|| random.u32(..KEYS));
-    let times = clients(&mut connected, request, seed, key).await?;
-    let elapsed = began.elapsed();
+    let depth = if request == Request::Pipeline { PIPELINE } else { 1 };
+    let generator = Generator::new(Pace::Pipeline(depth), End::Time(time));
+    let times = send(&generator, &mut connected, request, random_key(seed)).await?;
+    let elapsed = generator.stop();
     let after = spent()?;
     let spent = (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
     Ok(Round::of(times, elapsed, spent))
@@ -90,19 +81,14 @@ pub async fn round(
 
 /// The clients write random keys at a fixed rate per second. Returns how many they wrote.
 pub(super) async fn paced(clients: &mut [Client], rate: u32, time: Duration) -> io::Result<u64> {
-    let (began, step) = (tokio::time::Instant::now(), Duration::from_secs(1) / rate);
-    let (value, turns) = ("v".repeat(VALUE), clients.len());
-    let write = async |(number, client): (u32, &mut Client)| {
-        let (mut random, mut written) = (fastrand::Rng::with_seed(number.into()), 0);
-        let times = (number..).step_by(turns).map(|turn| step * turn);
-        for at in times.take_while(|at| *at < time) {
-            tokio::time::sleep_until(began + at).await;
-            client.set(&format!("key:{:012}", random.u32(..KEYS)), &value).await?;
-            written += 1;
-        }
-        Ok::<u64, io::Error>(written)
-    };
-    Ok(try_join_all((0..).zip(clients).map(write)).await?.into_iter().sum())
+    let generator = Generator::new(Pace::Rate(rate), End::Time(time));
+    let times = send(&generator, clients, Request::Set, random_key(0)).await?;
+    Ok(times.len() as u64)
+}
+
+/// Chooses the key of a request by its number.
+fn random_key(seed: u64) -> impl Fn(u64) -> u64 {
+    move |number| fastrand::Rng::with_seed(number ^ (seed << 32)).u32(..KEYS).into()
 }
 
 impl Round {
@@ -126,47 +112,33 @@ impl Round {
     }
 }
 
-/// Lets each client send requests while `key` has a key for it; returns the time that each answer
-/// took.
-async fn clients(
-    connected: &mut [Client],
+/// Runs a load, and returns the time that each answer took.
+async fn send(
+    generator: &Generator,
+    clients: &mut [Client],
     request: Request,
-    seed: u64,
-    key: impl Fn(&mut fastrand::Rng) -> Option<u32>,
-) -> io::Result<Vec<Duration>> {
-    let seeded = |number: u64| fastrand::Rng::with_seed(seed ^ (number << 32));
-    let clients = (0..).zip(connected);
-    let clients = clients.map(|(number, client)| one(client, request, seeded(number), &key));
-    Ok(try_join_all(clients).await?.concat())
-}
-
-/// One client: the time that each of its answers took.
-async fn one(
-    client: &mut Client,
-    request: Request,
-    mut random: fastrand::Rng,
-    key: impl Fn(&mut fastrand::Rng) -> Option<u32>,
+    key_of: impl Fn(u64) -> u64,
 ) -> io::Result<Vec<Duration>> {
     let value = "v".repeat(VALUE);
-    let mut times = Vec::new();
-    let mut keys = std::iter::from_fn(|| key(&mut random)).map(|key| format!("key:{key:012}"));
-    while let Some(key) = keys.next() {
-        let (began, mut requests) = (Instant::now(), 1);
-        match request {
-            Request::Set => client.set(&key, &value).await?,
-            Request::Get => client.get(&key).await?,
-            Request::Script => client.swap(&key, &value).await?,
-            Request::Transaction => client.update(&key, &value).await?,
-            Request::Pipeline => {
-                let keys: Vec<String> =
-                    std::iter::once(key).chain(&mut keys).take(PIPELINE).collect();
-                client.set_all(&keys, &value).await?;
-                requests = keys.len();
+    let times = RefCell::new(Vec::new());
+    let exchange = async |client: &mut Client, due: &[Due]| {
+        let keys = Vec::from_iter(due.iter().map(|it| format!("key:{:012}", key_of(it.number))));
+        // Paced clients may have several requests due, which go one by one.
+        let at_once = if request == Request::Pipeline { keys.len() } else { 1 };
+        for keys in keys.chunks(at_once) {
+            match (request, keys) {
+                (Request::Set, [key]) => client.set(key, &value).await?,
+                (Request::Get, [key]) => client.get(key).await?,
+                (Request::Script, [key]) => client.swap(key, &value).await?,
+                (Request::Transaction, [key]) => client.update(key, &value).await?,
+                _ => client.set_all(keys, &value).await?,
             }
         }
-        times.extend(std::iter::repeat_n(began.elapsed(), requests));
-    }
-    Ok(times)
+        times.borrow_mut().extend(due.iter().map(|it| it.at.elapsed()));
+        Ok(())
+    };
+    generator.run(clients, exchange).await?;
+    Ok(times.into_inner())
 }
 
 #[cfg(test)]

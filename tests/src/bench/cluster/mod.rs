@@ -1,5 +1,5 @@
-//! `make bench-cluster`: a cluster of NeoKV, three replicas on three stores, beside etcd, beside
-//! one NeoKV alone, and with many Regions beside one.
+//! `make bench-cluster`: a cluster of NeoKV, three replicas on three stores, beside etcd, and
+//! with many Regions beside one.
 //!
 //! Everything runs on this machine: a system's processes share its processors and its disk, and a
 //! system that needs less of them answers more. That is also the reason why figures say little by
@@ -67,8 +67,6 @@ pub const TESTS: &[Test] = &[
     test("get", Request::Get, Kind::Etcd, &[1, 8, 64, 256], &[1, 16]),
     test("evalsha", Request::Script, Kind::Etcd, &[1, 8, 64], &[1, 16]),
     test("watch", Request::Transaction, Kind::Etcd, &[1, 8, 64], &[1, 16]),
-    test("alone", Request::Set, Kind::Alone, &[1, 64, 256], &[1]),
-    test("regions", Request::Set, ONE_REGION, &[64, 256], &[16]),
     test("pipeline", Request::Pipeline, ONE_REGION, &[64], &[16]),
 ];
 
@@ -101,14 +99,6 @@ pub struct Plan {
     pub has_etcd: bool,
     /// Further arguments of the stores.
     pub stores: Vec<String>,
-}
-
-impl Default for Plan {
-    fn default() -> Plan {
-        let (tests, clients, regions, rtt, stores) = Default::default();
-        let turn = Duration::from_secs(1);
-        Plan { tests, clients, regions, rounds: 5, turn, rtt, has_etcd: true, stores }
-    }
 }
 
 /// Measures, and gives the lines of the table as they come.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::super::columns::{Column, column};
-use super::super::table::verdict;
+use super::super::columns::{Column, column, number};
+use super::super::figures::verdict;
 use super::load::{Request, Round};
 use super::systems::Kind;
 
@@ -29,25 +29,21 @@ pub(super) const COLUMNS: &[Column<Row>] = &[
     column("", "Regions", 7, |row| row.regions.to_string()),
     column("", "peer", 8, |row| row.peer.map_or("-".into(), |(kind, _)| kind.to_string())),
     column("requests/s", "NeoKV", 7, |row| format!("{:.0}", row.own.rate)),
-    column("requests/s", "peer", 7, |row| cell(row.of_peer(|it| it.rate), 0)),
-    column("requests/s", "ratio", 5, |row| cell(row.ratio(), 2)),
-    column("requests/s", "target", 6, |row| cell(row.min_ratio(), 2)),
+    column("requests/s", "peer", 7, |row| number(row.of_peer(|it| it.rate), 0)),
+    column("requests/s", "ratio", 5, |row| number(row.ratio(), 2)),
+    column("requests/s", "target", 6, |row| number(row.min_ratio(), 2)),
     column("p50 ms", "NeoKV", 6, |row| format!("{:.2}", row.own.p50)),
-    column("p50 ms", "peer", 6, |row| cell(row.of_peer(|it| it.p50), 2)),
+    column("p50 ms", "peer", 6, |row| number(row.of_peer(|it| it.p50), 2)),
     column("p50 / floor", "NeoKV", 5, |row| format!("{:.2}", row.floors())),
-    column("p50 / floor", "target", 6, |row| cell(row.max_floors(), 2)),
+    column("p50 / floor", "target", 6, |row| number(row.max_floors(), 2)),
     column("p99 ms", "NeoKV", 6, |row| format!("{:.2}", row.own.p99)),
-    column("p99 ms", "peer", 6, |row| cell(row.of_peer(|it| it.p99), 2)),
+    column("p99 ms", "peer", 6, |row| number(row.of_peer(|it| it.p99), 2)),
     column("CPU us/request", "NeoKV", 5, |row| format!("{:.0}", row.own.processor_us)),
-    column("CPU us/request", "peer", 5, |row| cell(row.of_peer(|it| it.processor_us), 0)),
+    column("CPU us/request", "peer", 5, |row| number(row.of_peer(|it| it.processor_us), 0)),
     column("clients, relays", "NeoKV", 7, |row| format!("{:.0}", row.own.generator_us)),
-    column("clients, relays", "peer", 6, |row| cell(row.of_peer(|it| it.generator_us), 0)),
+    column("clients, relays", "peer", 6, |row| number(row.of_peer(|it| it.generator_us), 0)),
     column("", "verdict", 7, |row| row.is_on_target().map_or("-", verdict).into()),
 ];
-
-fn cell(value: Option<f64>, decimals: usize) -> String {
-    value.map_or_else(|| "-".into(), |value| format!("{value:.decimals$}"))
-}
 
 impl Row {
     fn of_peer(&self, figure: fn(Round) -> f64) -> Option<f64> {
@@ -75,7 +71,6 @@ impl Row {
             (Kind::Etcd, 10_000, Set, 1, 8) => Some(0.97),
             (Kind::Etcd, 10_000, Set, 1, 64) => Some(1.5),
             (Kind::Etcd, 10_000, Get, 1, 8) => Some(1.7),
-            (Kind::Alone, 0, Set, 1, 64 | 256) => Some(0.4),
             _ => None,
         }
     }

@@ -12,9 +12,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use neokv_encoding::slot::slot_of;
 use neokv_resp::client::Value;
-use tokio::net::TcpStream;
 
-type Connection = crate::async_client::Connection<TcpStream>;
+use crate::bench::generator::{Connection, connect};
 
 /// How long a slot may be without a leader.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -42,9 +41,7 @@ impl Client {
     pub async fn connect(ports: &[u16]) -> io::Result<Client> {
         let mut connections = BTreeMap::new();
         for port in ports {
-            let socket = TcpStream::connect(("127.0.0.1", *port)).await?;
-            socket.set_nodelay(true)?;
-            connections.insert(*port, Connection::over(socket));
+            connections.insert(*port, connect(*port).await?);
         }
         let mut client = Client { leaders: BTreeMap::new(), connections };
         client.learn_leaders().await?;

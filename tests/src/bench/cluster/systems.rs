@@ -22,8 +22,6 @@ pub enum Kind {
         /// How many Regions share the keys.
         regions: u32,
     },
-    /// `neokv`, one process with one replica.
-    Alone,
     /// Three members of etcd.
     Etcd,
 }
@@ -33,7 +31,6 @@ impl Display for Kind {
         match self {
             Kind::Cluster { regions: 1 } => f.pad("1 Region"),
             Kind::Cluster { regions } => f.pad(&format!("{regions} Regions")),
-            Kind::Alone => f.pad("alone"),
             Kind::Etcd => f.pad("etcd"),
         }
     }
@@ -79,14 +76,6 @@ impl System {
                 cluster.wait_until_whole()?;
                 let entrance = Entrance::Resp(ports(&cluster)?);
                 Ok(System { processes: Processes::Cluster(Box::new(cluster)), entrance })
-            }
-            Kind::Alone => {
-                let server = Server::neokv(&[&["--sync", "always"], neokv].concat())?;
-                let entrance = Entrance::Resp(vec![server.port()]);
-                Ok(System {
-                    processes: Processes::Others(vec![server], Network::default()),
-                    entrance,
-                })
             }
             Kind::Etcd => {
                 let mut network = Network::new(rtt);

@@ -32,8 +32,8 @@ use self::lockstep::Clients;
 use self::subject::{Shape, Subject};
 use super::collections::{HSET, LIMIT, RPUSH, SADD, ZADD};
 use super::columns::{self, Column, column};
-use super::procfs::{switches, switches_between};
-use super::workloads::scaled;
+use super::procfs::{gained, switches};
+use super::scaled;
 
 /// One row of the table.
 #[derive(Clone, Copy, Debug)]
@@ -186,5 +186,5 @@ fn count_switches(workload: &Workload, rounds: u32, plan: Plan<'_>) -> io::Resul
     let look = || subject.servers()?.into_iter().map(switches).collect::<io::Result<Vec<_>>>();
     let before = look()?;
     clients.run(rounds)?;
-    Ok(before.iter().zip(&look()?).map(|(before, after)| switches_between(before, after)).sum())
+    Ok(before.iter().zip(&look()?).map(|(before, after)| gained(before, after)).sum())
 }

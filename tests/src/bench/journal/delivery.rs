@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use neokv_encoding::journal::Id;
 
 use super::{ENABLED, Print, first_id, read};
-use crate::bench::single::Size;
-use crate::bench::table::verdict;
-use crate::bench::workloads::scaled;
+use crate::bench::Size;
+use crate::bench::figures::verdict;
+use crate::bench::scaled;
 use crate::client::Connection;
 use crate::cluster::client::Client;
 use crate::cluster::{Cluster, Options, PATIENCE};

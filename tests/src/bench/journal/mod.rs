@@ -16,9 +16,9 @@ use neokv_encoding::journal::Id;
 use neokv_encoding::journal::feed::STREAM;
 use neokv_resp::client::Value;
 
-use super::single::Size;
-use super::throughput::{generator_over, rate_of};
-use super::workloads::{Commands, Load, scaled};
+use super::Size;
+use super::redis_benchmark::{Commands, Load, generator_over, rate_of};
+use super::scaled;
 use crate::client::Connection;
 use crate::process::Server;
 

@@ -8,12 +8,12 @@ use neokv_encoding::journal::Id;
 use neokv_encoding::journal::feed::STREAM;
 
 use super::{ENABLED, PIPELINE, Print, first_id, requests, send_sets};
+use crate::bench::Size;
+use crate::bench::figures::verdict;
 use crate::bench::median;
 use crate::bench::procfs::{own_processor_time, processor_time};
-use crate::bench::single::Size;
-use crate::bench::table::verdict;
-use crate::bench::throughput::KEY_SPACE;
-use crate::bench::workloads::scaled;
+use crate::bench::redis_benchmark::KEY_SPACE;
+use crate::bench::scaled;
 use crate::cluster::PATIENCE;
 use crate::process::Server;
 

@@ -10,11 +10,11 @@ use neokv_encoding::journal::{Id, Position};
 use neokv_resp::client::Value;
 
 use super::{ENABLED, PIPELINE, Print, first_id, requests, send_sets};
+use crate::bench::Size;
 use crate::bench::applications::join;
+use crate::bench::figures::verdict;
 use crate::bench::procfs::peak_bytes;
-use crate::bench::single::Size;
-use crate::bench::table::verdict;
-use crate::bench::throughput::KEY_SPACE;
+use crate::bench::redis_benchmark::KEY_SPACE;
 use crate::migration::Tool;
 use crate::process::{Server, built_binary};
 

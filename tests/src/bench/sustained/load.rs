@@ -1,22 +1,15 @@
-//! The load generator: loaders and paced clients, all on one thread to leave the cores to the
-//! server.
-//!
-//! Every wait counts from when the request was due, so a stall delays all requests that were
-//! scheduled during it, not just the one in flight (no coordinated omission).
+//! The load: loaders on one thread, and paced clients on another, so that they never wait for them.
 
 use std::io;
-use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use neokv_resp::client::Value;
-use tokio::net::TcpStream;
-use tokio::task::JoinSet;
-use tokio::time::{sleep, sleep_until, timeout};
+use tokio::time::{sleep, timeout};
 
-use super::plan::{Kind, Pace, Plan, Request, Workload};
-use crate::async_client::Connection;
+use super::plan::{Kind, Plan, Request, Workload};
+use crate::bench::generator::{self, Connection, Due, End, Generator, Pace};
 
 const PACED_CLIENTS: u32 = 8;
 const KEY_BYTES: usize = 16;
@@ -26,8 +19,6 @@ const SMALL_BYTES: usize = 100;
 const FIELDS: [&[u8]; 10] = [b"0", b"1", b"2", b"3", b"4", b"5", b"6", b"7", b"8", b"9"];
 /// The lifetime of a session in seconds, as a number and as an argument.
 pub const TTL: (f64, &[u8]) = (5.0, b"5");
-/// Maximum overdue requests in one pipeline. Their replies must fit in the socket's buffer.
-const MAX_OVERDUE: usize = 1000;
 const BUSY_BACKOFF: Duration = Duration::from_millis(10);
 /// A pipeline that takes longer, with its resends, fails the run.
 const PIPELINE_TIMEOUT: Duration = Duration::from_mins(5);
@@ -87,74 +78,76 @@ pub struct Stats {
 /// The state that clients and sampler share.
 pub struct Load {
     pub began: Instant,
-    workload: Workload,
-    loaders: u32,
-    paced_rate: u32,
-    duration: Duration,
+    loaders: Group,
+    paced: Group,
     /// Keys of a bulk load, which are also those that overwrites choose from.
     keys: u64,
-    next_key: AtomicU64,
-    /// Requests that are due later are not sent.
-    end: OnceLock<Instant>,
     stats: Mutex<Stats>,
+}
+
+/// Clients that send the same kind of request.
+struct Group {
+    generator: Generator,
+    clients: u32,
+    request: Request,
 }
 
 impl Load {
     pub fn new(plan: &Plan, kind: Kind, workload: Workload) -> Load {
-        let (data, loaders) = if kind.is_cluster() {
-            (500_000_000, workload.loaders.1)
-        } else {
-            (1_500_000_000, workload.loaders.0)
+        let data = if kind.is_cluster() { 500_000_000 } else { 1_500_000_000 };
+        let clients = if kind.is_cluster() { workload.loaders.1 } else { workload.loaders.0 };
+        let keys = (plan.data.unwrap_or(data) / user_bytes(workload.request)).max(1);
+        let end = match workload.request {
+            Request::NewString | Request::NewHash => End::Requests(keys),
+            _ => End::Time(plan.duration),
         };
-        Load {
-            began: Instant::now(),
-            workload,
-            loaders: plan.loaders.unwrap_or(loaders),
-            paced_rate: plan.paced_rate.into(),
-            duration: plan.duration,
-            keys: (plan.data.unwrap_or(data) / user_bytes(workload.request)).max(1),
-            next_key: AtomicU64::new(0),
-            end: OnceLock::new(),
-            stats: Mutex::default(),
-        }
+        let loaders = Group {
+            generator: Generator::new(workload.pace, end),
+            clients: plan.loaders.unwrap_or(clients),
+            request: workload.request,
+        };
+        let rate = u32::from(plan.paced_rate);
+        let paced = Group {
+            generator: Generator::new(Pace::Rate(rate), End::Never),
+            clients: PACED_CLIENTS.min(rate),
+            request: Request::Increment,
+        };
+        Load { began: Instant::now(), loaders, paced, keys, stats: Mutex::default() }
     }
 
     pub fn stats(&self) -> MutexGuard<'_, Stats> {
         self.stats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends the load once the requests that are due have been answered. Returns its length.
-    pub fn stop(&self) -> Duration {
-        self.end.get_or_init(Instant::now).duration_since(self.began)
+    /// Ends the load once the requests that are due have been answered.
+    pub fn stop(&self) {
+        self.loaders.generator.stop();
+        self.paced.generator.stop();
     }
 
     /// Runs all clients, spread over these ports. Returns how long the loaders took.
-    pub fn run(self: &Arc<Self>, ports: &[u16]) -> io::Result<Duration> {
-        let spawn = |clients: u32, request, pace| -> JoinSet<_> {
-            let start = |(id, &port)| {
-                let random = fastrand::Rng::new();
-                Client { load: Arc::clone(self), request, id, clients, random }.run(port, pace)
-            };
-            (0..clients).zip(ports.iter().cycle()).map(start).collect()
-        };
-        // The default of 61 would run a pipeline of every loader between two polls of the sockets,
-        // and add that time to the paced clients' latency.
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
-        runtime.event_interval(4).enable_all().build()?.block_on(async {
-            let rate = self.paced_rate;
-            let paced = spawn(PACED_CLIENTS.min(rate), Request::Increment, Pace::Rate(rate));
-            join(spawn(self.loaders, self.workload.request, self.workload.pace)).await?;
-            let elapsed = self.stop();
-            join(paced).await.map(|()| elapsed)
+    pub fn run(&self, ports: &[u16]) -> io::Result<Duration> {
+        thread::scope(|scope| {
+            let paced = scope.spawn(|| generator::block_on(self.run_group(&self.paced, ports)));
+            let length = generator::block_on(self.run_group(&self.loaders, ports));
+            self.stop();
+            paced.join().map_err(|_| io::Error::other("the paced clients panicked"))??;
+            length
         })
     }
-}
 
-async fn join(mut clients: JoinSet<io::Result<()>>) -> io::Result<()> {
-    while let Some(result) = clients.join_next().await {
-        result??;
+    async fn run_group(&self, group: &Group, ports: &[u16]) -> io::Result<Duration> {
+        let mut clients = Vec::new();
+        for (id, port) in (0..group.clients).zip(ports.iter().cycle()) {
+            let connection = generator::connect(*port).await?;
+            let random = fastrand::Rng::new();
+            clients.push(Client { load: self, connection, request: group.request, id, random });
+        }
+        let exchange = async |client: &mut Client<'_>, due: &[Due]| {
+            timeout(PIPELINE_TIMEOUT, client.exchange(due)).await?
+        };
+        group.generator.run(&mut clients, exchange).await
     }
-    Ok(())
 }
 
 /// A request without a final reply.
@@ -163,74 +156,27 @@ struct Pending {
     due: Instant,
 }
 
-struct Client {
-    load: Arc<Load>,
+struct Client<'a> {
+    load: &'a Load,
+    connection: Connection,
     request: Request,
-    /// Its position among the `clients` of its group.
+    /// Its position in its group.
     id: u32,
-    clients: u32,
     random: fastrand::Rng,
 }
 
-impl Client {
-    async fn run(mut self, port: u16, pace: Pace) -> io::Result<()> {
-        let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
-        socket.set_nodelay(true)?;
-        let (mut connection, mut sent) = (Connection::over(socket), 0);
-        loop {
-            let batch = self.next_batch(pace, sent).await;
-            if batch.is_empty() {
-                return Ok(());
-            }
-            sent += batch.len() as u64;
-            timeout(PIPELINE_TIMEOUT, self.exchange(&mut connection, batch)).await??;
-        }
-    }
-
-    /// Waits until requests are due, and returns them. Empty at the end of the load.
-    async fn next_batch(&mut self, pace: Pace, sent: u64) -> Vec<Pending> {
-        match pace {
-            Pace::Pipeline(depth) => {
-                let now = Instant::now();
-                (0..depth).map_while(|_| self.next_request(now)).collect()
-            }
-            Pace::Rate(rate) => {
-                let (began, id, clients) = (self.load.began, self.id, self.clients);
-                let due = |turn| began + due_after(turn, id, clients, rate);
-                sleep_until(due(sent).into()).await;
-                let now = Instant::now().max(due(sent));
-                let overdue = (sent..).take(MAX_OVERDUE).map(due).take_while(|it| *it <= now);
-                overdue.map_while(|due| self.next_request(due)).collect()
-            }
-        }
-    }
-
-    fn next_request(&mut self, due: Instant) -> Option<Pending> {
-        let load = &self.load;
-        let new_key = || load.next_key.fetch_add(1, Ordering::Relaxed);
-        let is_in_time = due < load.began + load.duration;
-        let key = match self.request {
-            Request::NewString | Request::NewHash => Some(new_key()).filter(|it| *it < load.keys),
-            Request::Overwrite => is_in_time.then(|| self.random.u64(..load.keys)),
-            Request::Session => is_in_time.then(new_key),
-            Request::Increment => Some(u64::MAX - u64::from(self.id)),
-        }?;
-        load.end.get().is_none_or(|end| due < *end).then_some(Pending { key, due })
-    }
-
+impl Client<'_> {
     /// Sends a pipeline, and resends what gets `BUSY` until every request has a final reply.
-    async fn exchange(
-        &mut self,
-        connection: &mut Connection<TcpStream>,
-        mut batch: Vec<Pending>,
-    ) -> io::Result<()> {
+    async fn exchange(&mut self, due: &[Due]) -> io::Result<()> {
+        let pending = due.iter().map(|it| Pending { key: self.key(it.number), due: it.at });
+        let mut batch = Vec::from_iter(pending);
         loop {
             for pending in &batch {
-                self.queue(connection, &key_name(pending.key));
+                self.queue(&key_name(pending.key));
             }
-            connection.flush().await?;
+            self.connection.flush().await?;
             for pending in std::mem::take(&mut batch) {
-                let reply = connection.receive().await?;
+                let reply = self.connection.receive().await?;
                 if !self.record(reply, pending.due.elapsed()) {
                     batch.push(pending);
                 }
@@ -239,6 +185,14 @@ impl Client {
                 return Ok(());
             }
             sleep(BUSY_BACKOFF).await;
+        }
+    }
+
+    fn key(&mut self, number: u64) -> u64 {
+        match self.request {
+            Request::NewString | Request::NewHash | Request::Session => number,
+            Request::Overwrite => self.random.u64(..self.load.keys),
+            Request::Increment => u64::MAX - u64::from(self.id),
         }
     }
 
@@ -252,33 +206,29 @@ impl Client {
         is_final
     }
 
-    fn queue(&mut self, connection: &mut Connection<TcpStream>, key: &[u8]) {
+    fn queue(&mut self, key: &[u8]) {
+        let Client { connection, random, .. } = self;
         match self.request {
             Request::Increment => connection.queue(&[b"INCR", key]),
             Request::NewString | Request::Overwrite => {
-                connection.queue(&[b"SET", key, &self.noise::<STRING_BYTES>()]);
+                connection.queue(&[b"SET", key, &noise::<STRING_BYTES>(random)]);
             }
             Request::Session => {
-                connection.queue(&[b"SET", key, &self.noise::<SMALL_BYTES>(), b"EX", TTL.1]);
+                connection.queue(&[b"SET", key, &noise::<SMALL_BYTES>(random), b"EX", TTL.1]);
             }
             Request::NewHash => {
-                let values = FIELDS.map(|name| (name, self.noise::<SMALL_BYTES>()));
+                let values = FIELDS.map(|name| (name, noise::<SMALL_BYTES>(random)));
                 let fields = values.iter().flat_map(|(name, value)| [*name, value]);
                 connection.queue(&[b"HSET", key].into_iter().chain(fields).collect::<Vec<_>>());
             }
         }
     }
-
-    fn noise<const BYTES: usize>(&mut self) -> [u8; BYTES] {
-        let mut bytes = [0; BYTES];
-        self.random.fill(&mut bytes);
-        bytes
-    }
 }
 
-/// When a client's request number `turn` is due. The clients take turns at even intervals.
-fn due_after(turn: u64, id: u32, clients: u32, rate: u32) -> Duration {
-    Duration::from_secs(turn * u64::from(clients) + u64::from(id)) / rate
+fn noise<const BYTES: usize>(random: &mut fastrand::Rng) -> [u8; BYTES] {
+    let mut bytes = [0; BYTES];
+    random.fill(&mut bytes);
+    bytes
 }
 
 /// The key with this number. Multiplying by an odd constant permutes the numbers: keys in order
@@ -290,13 +240,7 @@ fn key_name(number: u64) -> [u8; KEY_BYTES] {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Tally, Value, due_after};
-
-    #[test]
-    fn paced_clients_share_the_rate_evenly() {
-        assert_eq!(due_after(0, 1, 8, 800), Duration::from_micros(1250));
-        assert_eq!(due_after(100, 0, 8, 800), Duration::from_secs(1));
-    }
+    use super::{Duration, Tally, Value};
 
     #[test]
     fn only_busy_is_resent() {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::bench::generator::Pace;
 use crate::cluster::Release;
 
 /// What to measure.
@@ -103,15 +104,6 @@ pub(super) enum Request {
     Overwrite,
     Session,
     Increment,
-}
-
-/// When a client sends.
-#[derive(Clone, Copy)]
-pub(super) enum Pace {
-    /// This many requests, as soon as the previous ones are answered.
-    Pipeline(usize),
-    /// On a schedule of this many requests per second, over all clients.
-    Rate(u32),
 }
 
 #[derive(Clone, Copy)]
