@@ -128,6 +128,33 @@ fn matches(mut a: &[u8], mut b: &[u8]) -> Vec<Match> {
     found
 }
 
+/// The length of the subsequence, by Hyyrö's bit-parallel method. It needs no table.
+///
+/// A word holds 64 cells of a row: a bit is 0 where the length is greater than in the cell before.
+/// The words of a column are computed together, and pass their carries to the next column.
+fn common_length(a: &[u8], b: &[u8]) -> usize {
+    let (long, short) = if a.len() < b.len() { (b, a) } else { (a, b) };
+    let mut carries = vec![false; short.len()];
+    let mut length = 0;
+    for chunk in long.chunks(64) {
+        let mut places_of = [0u64; 256];
+        for (place, byte) in chunk.iter().enumerate() {
+            if let Some(places) = places_of.get_mut(usize::from(*byte)) {
+                *places |= 1 << place;
+            }
+        }
+        let mut row = u64::MAX;
+        for (byte, carry) in short.iter().zip(&mut carries) {
+            let equal = places_of.get(usize::from(*byte)).copied().unwrap_or(0);
+            let (sum, carry_out) = row.carrying_add(row & equal, *carry);
+            row = sum | (row & !equal);
+            *carry = carry_out;
+        }
+        length += row.count_zeros() as usize;
+    }
+    length
+}
+
 /// A missing key counts as an empty string.
 fn open(view: &View<'_>, key: &Bytes) -> Result<Blob, CommandError> {
     match view.find_string(key) {
@@ -147,11 +174,11 @@ fn lcs(view: &View<'_>, args: &Args) -> CommandResult {
         ));
     }
     let (a, b) = (view.blob_bytes(&a, 0..a.length())?, view.blob_bytes(&b, 0..b.length())?);
+    if options.only_length {
+        return Ok(integer(common_length(&a, &b)));
+    }
     let found = matches(&a, &b);
     let length = integer(found.iter().map(|stretch| stretch.length).sum());
-    if options.only_length {
-        return Ok(length);
-    }
     if !options.positions {
         let stretches = found.iter().rev().filter_map(|m| a.get(m.in_a..m.in_a + m.length));
         return Ok(Reply::Bulk(stretches.flatten().copied().collect()));

@@ -174,7 +174,7 @@ async fn a_transaction_over_its_time_limit_leaves_nothing() {
     let mut client = Client::connect(port).await;
     let texts = format!("MSET a {0} b {0}", "ab".repeat(500));
     client.pipeline(&["AUTH blue", &texts, "MULTI", "INCR n"]).await;
-    client.pipeline(&["LCS a b LEN"; 5000]).await;
+    client.pipeline(&["LCS a b IDX"; 5000]).await;
     let refusal = "EXECABORT Transaction discarded because it exceeded the time limit of 250ms…";
     client.check(&[("EXEC", refusal)]).await;
     node.context().schema.learn([limited(0, 0)]);

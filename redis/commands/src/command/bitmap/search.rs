@@ -119,7 +119,10 @@ fn find(
             return ControlFlow::Break(());
         }
         searched = (at + part.len() as u64) * 8;
-        found = (at..).zip(part).filter(|(_, byte)| **byte != other).find_map(|(at, byte)| {
+        // Whole blocks are compared many times faster than their bytes.
+        let blocks = part.as_chunks::<64>().0;
+        let skipped = 64 * blocks.iter().take_while(|block| **block == [other; 64]).count();
+        found = (at + skipped as u64..).zip(part.iter().skip(skipped)).find_map(|(at, byte)| {
             let hits = (byte ^ other) & within(bits, at);
             (hits != 0).then(|| at * 8 + u64::from(hits.leading_zeros()))
         });

@@ -34,13 +34,18 @@ fn murmur(bytes: &[u8]) -> u64 {
 
 /// The estimated number of distinct elements.
 pub(super) fn count(registers: &Registers) -> i64 {
-    let mut histogram = [0u32; 64];
-    for value in registers {
-        if let Some(count) = histogram.get_mut(usize::from(*value)) {
-            *count += 1;
+    // Neighbours often have the same value. With one histogram each would wait for the one before.
+    let mut histograms = [[0u32; 64]; 4];
+    for four in registers.as_chunks::<4>().0 {
+        for (histogram, value) in histograms.iter_mut().zip(four) {
+            if let Some(count) = histogram.get_mut(usize::from(*value)) {
+                *count += 1;
+            }
         }
     }
-    let with = |value: u8| f64::from(histogram.get(usize::from(value)).copied().unwrap_or(0));
+    let with = |value: u8| {
+        f64::from(histograms.iter().filter_map(|it| it.get(usize::from(value))).sum::<u32>())
+    };
     let all = f64::from(1u32 << INDEX_BITS);
     let saturated = all * tau((all - with(MAX_VALUE)) / all);
     let sum = (1..MAX_VALUE).rev().fold(saturated, |sum, value| (sum + with(value)) * 0.5);

@@ -72,8 +72,13 @@ impl Sketch {
         if !self.is_dense() {
             return sparse::merge_into(&self.body, registers);
         }
-        for (register, value) in registers.iter_mut().enumerate() {
-            *value = dense_get(&self.body, register).max(*value);
+        // Three bytes hold four registers.
+        for (four, [a, b, c]) in registers.as_chunks_mut().0.iter_mut().zip(self.body.as_chunks().0)
+        {
+            let bits = u32::from_le_bytes([*a, *b, *c, 0]);
+            let stored = [0, 6, 12, 18].map(|shift| (bits >> shift).to_le_bytes()[0] & 0x3f);
+            let four: &mut [u8; 4] = four;
+            four.iter_mut().zip(stored).for_each(|(value, stored)| *value = stored.max(*value));
         }
         Ok(())
     }

@@ -30,3 +30,19 @@ fn refusals() {
         ("LCS a a", "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"),
     ]);
 }
+
+#[test]
+fn the_length_alone_is_that_of_the_subsequence() {
+    let mut random = neokv_raftstore::SplitMix64::new(1);
+    for _ in 0..500 {
+        let letters = 1 + random.below(6);
+        let mut text = || {
+            let length = random.below(200);
+            Vec::from_iter((0..length).map(|_| u8::try_from(random.below(letters)).unwrap()))
+        };
+        let a = text();
+        let b = text();
+        let expected: usize = super::matches(&a, &b).iter().map(|it| it.length).sum();
+        assert_eq!(super::common_length(&a, &b), expected, "{a:?} {b:?}");
+    }
+}

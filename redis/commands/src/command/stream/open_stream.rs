@@ -6,7 +6,7 @@ use neokv_encoding::level;
 use neokv_encoding::metadata::KeyType;
 use neokv_encoding::stream::{self, Group, Id, State, Subkey};
 use neokv_engine::Direction;
-use neokv_resp::Reply;
+use neokv_resp::{Bulks, Reply, Shape};
 
 use super::parse::{ALL, Ids};
 use crate::error::CommandError;
@@ -222,9 +222,11 @@ pub(super) fn entry_reply(
     limit: &mut ReplyLimit,
 ) -> Result<Reply, CommandError> {
     let id = counted_id(id, limit)?;
-    let words = stream::decode_fields(fields)?.into_iter().map(|word| {
+    let words = stream::decode_fields(fields)?;
+    let mut bulks = Bulks::expecting(words.len() as u64);
+    for word in words {
         limit.add(word.len())?;
-        Ok(Reply::Bulk(Bytes::copy_from_slice(word)))
-    });
-    Ok(Reply::Array(vec![id, Reply::Array(words.collect::<Result<_, CommandError>>()?)]))
+        bulks.push(word);
+    }
+    Ok(Reply::Array(vec![id, Reply::Bulks(Shape::Array, bulks)]))
 }
