@@ -27,6 +27,7 @@
 //! | | changes of the catalog and of namespaces wait for the leases of the stores |
 //! | | aliases of search indexes, FT.ALTER and FT.TAGVALS |
 //! | | partial results of aggregations |
+//! | | reads and messages among forwarded writes; an entry of an old epoch has no effect at all |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -112,6 +113,12 @@ pub const SEARCH_CHANGES: u32 = 9;
 
 /// From this level on, every store reads FILTER, SCORE_FIELD and SKIPINITIALSCAN in an index.
 pub const INDEX_OPTIONS: u32 = 9;
+
+/// From this level on, a leader takes the reads and messages of a pipeline with its writes.
+pub const JOINED_READS: u32 = 9;
+
+/// From this level on, no command takes effect in an entry that was made for another epoch.
+pub const WHOLE_EPOCHS: u32 = 9;
 
 /// What `--version` prints after a program's name.
 pub fn version() -> String {

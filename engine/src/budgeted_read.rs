@@ -18,6 +18,7 @@
 //! state, which makes no difference to a client that has no answer yet.
 
 use neokv_encoding::family::Family;
+use neokv_encoding::slot::SlotRange;
 use rocksdb::ReadTier;
 
 use crate::budget::{ReadBudget, Remaining};
@@ -60,6 +61,10 @@ impl<'a> BudgetedRead<'a> {
 }
 
 impl Read for BudgetedRead<'_> {
+    fn latest_key_count(&self, namespace: u32, slots: SlotRange) -> Option<u64> {
+        self.snapshot.loaded_key_count(namespace, slots)
+    }
+
     fn may_be_locked(&self, slot: u16) -> bool {
         self.snapshot.may_be_locked(slot)
     }

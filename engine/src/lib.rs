@@ -50,7 +50,7 @@
 //! | `watches`, `foreign` | for reads across Regions: whether keys change, and others' rows |
 //! | `backlog`, `changed` | for search indexes: which keys have changed |
 //! | `lock_index` | for transactions across Regions: which slots have locks |
-//! | [`readers`], `rows` | what is in memory, and who reads it |
+//! | `key_counts`, [`readers`], `rows` | what is in memory, and who reads it |
 //! | `budget`, `source`, `stored`, `scan`, `cursor`, `read`, `fetch` | reading |
 //! | `snapshot`, `budgeted_read` | reading one state |
 //! | `batch`, `row_writes`, `overlay` | writing, and writing tentatively |
@@ -109,6 +109,7 @@ mod foreign;
 mod health;
 pub mod histogram;
 pub mod identity;
+mod key_counts;
 #[cfg(test)]
 #[path = "../../tests/tests/it/length.rs"]
 mod length;
@@ -170,8 +171,7 @@ pub use foreign::ForeignRows;
 pub use health::Health;
 pub use options::{DamagedLog, Options};
 pub use orphans::{OrphanGuard, OrphanStats};
-pub use overlay::Unapplied;
-pub use overlay::{Overlay, Savepoint};
+pub use overlay::{BudgetedOverlay, Overlay, Savepoint, Unapplied};
 pub use range::{Direction, KeyRange};
 pub use read::region_locks;
 pub use read::{Read, Slice};

@@ -9,14 +9,19 @@
 //! The writes can be taken out ([`Unapplied`]) and put over a later snapshot, so that the next
 //! script sees them before they are applied.
 
+mod budgeted;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use neokv_encoding::family::Family;
 use neokv_encoding::spanning;
 use parking_lot::Mutex;
+use rocksdb::ReadOptions;
 
+pub use self::budgeted::BudgetedOverlay;
 use crate::cursor::{Cursor, OverlayRows, RowKey, WrittenRow};
 use crate::deleted::DeletedRuns;
 use crate::error::Result;
@@ -29,6 +34,7 @@ use crate::row_writes::RowWrites;
 use crate::rows::Value;
 use crate::rows::pending::meter_write;
 use crate::snapshot::Snapshot;
+use crate::source::Caching;
 
 /// Bytes that a write takes in memory besides key and value, about.
 const WRITE: usize = 128;
@@ -38,6 +44,8 @@ type Rows = BTreeMap<RowKey, WrittenRow>;
 
 /// A snapshot with private writes over it. See the module.
 pub struct Overlay<'a> {
+    /// For look-ups in the snapshot that must not wait for the disk. Made on first use.
+    cached_reads: OnceLock<ReadOptions>,
     base: Snapshot<'a>,
     /// What it reads in place of the snapshot.
     foreign: Option<&'a dyn ForeignRows>,
@@ -117,6 +125,7 @@ impl<'a> Overlay<'a> {
         let last = families.get(&Family::Expire).and_then(Rows::last_key_value);
         let has_locks = last.is_some_and(|(key, _)| spanning::is_row(key));
         Overlay {
+            cached_reads: OnceLock::new(),
             base,
             foreign,
             families,
@@ -226,6 +235,46 @@ impl<'a> Overlay<'a> {
         *self.saved.get_mut() = to.serial;
     }
 
+    /// A row, for which `stored` looks in the snapshot if that may have it.
+    #[inline]
+    fn get_over<'s>(
+        &'s self,
+        family: Family,
+        key: &[u8],
+        stored: impl FnOnce() -> Result<Option<Slice<'s>>>,
+    ) -> Result<Option<Slice<'s>>> {
+        match self.families.get(&family).and_then(|rows| rows.get(&RowKey::new(key))) {
+            Some(row) => Ok(row.value.as_deref().map(Slice::borrowed)),
+            None if let Some(rows) = self.foreign => {
+                Ok(rows.get(family, key)?.map(|value| Slice::of_row(Value::copy_of(&value))))
+            }
+            None if has_version_in(family, key, &self.new_versions) => Ok(None),
+            None => stored(),
+        }
+    }
+
+    /// A scan that uses the block cache in this way.
+    fn cursor_with<'s>(
+        &'s self,
+        family: Family,
+        range: KeyRange,
+        direction: Direction,
+        caching: Caching<'s>,
+    ) -> Cursor<'s> {
+        let rows = self.families.get(&family).filter(|rows| {
+            let first = rows.range(RowKey::new(&range.start)..).next();
+            first.is_some_and(|(key, _)| range.is_before_end(key))
+        });
+        let mut cursor = self.base.cursor_with(family, range, direction, caching);
+        if let Some(foreign) = self.foreign {
+            cursor.redirect(foreign);
+        }
+        match rows {
+            Some(rows) => cursor.under(OverlayRows::new(rows, self.runs.get(family))),
+            None => cursor,
+        }
+    }
+
     /// The place in `undo` of the first write after a savepoint.
     fn first_undo(&self, after: Savepoint) -> usize {
         // From the end, because the caller goes through those writes anyway.
@@ -246,29 +295,11 @@ impl Read for Overlay<'_> {
     }
 
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
-        match self.families.get(&family).and_then(|rows| rows.get(&RowKey::new(key))) {
-            Some(row) => Ok(row.value.as_deref().map(Slice::borrowed)),
-            None if let Some(rows) = self.foreign => {
-                Ok(rows.get(family, key)?.map(|value| Slice::of_row(Value::copy_of(&value))))
-            }
-            None if has_version_in(family, key, &self.new_versions) => Ok(None),
-            None => self.base.get(family, key),
-        }
+        self.get_over(family, key, || self.base.get(family, key))
     }
 
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
-        let rows = self.families.get(&family).filter(|rows| {
-            let first = rows.range(RowKey::new(&range.start)..).next();
-            first.is_some_and(|(key, _)| range.is_before_end(key))
-        });
-        let mut cursor = self.base.cursor(family, range, direction)?;
-        if let Some(foreign) = self.foreign {
-            cursor.redirect(foreign);
-        }
-        Ok(match rows {
-            Some(rows) => cursor.under(OverlayRows::new(rows, self.runs.get(family))),
-            None => cursor,
-        })
+        Ok(self.cursor_with(family, range, direction, Caching::Fill))
     }
 }
 

@@ -17,6 +17,7 @@ use std::ops::Deref;
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::prefix_end;
+use neokv_encoding::slot::SlotRange;
 use neokv_encoding::spanning::{lock_key, locked_key};
 use rocksdb::DBPinnableSlice;
 
@@ -101,6 +102,12 @@ pub trait Read {
     /// False if no key of a slot is locked in this state, which spares the look-up of a lock.
     fn may_be_locked(&self, _slot: u16) -> bool {
         true
+    }
+
+    /// The number of keys of a namespace in these slots, if it is known without reading their rows.
+    /// It is that of the store's latest state, which may be newer than this one.
+    fn latest_key_count(&self, _namespace: u32, _slots: SlotRange) -> Option<u64> {
+        None
     }
 
     /// Counts the look-up of an element, with this many bytes, inside a row that was read.

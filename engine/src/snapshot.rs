@@ -9,11 +9,13 @@
 //! the answer is built.
 
 use neokv_encoding::family::Family;
+use neokv_encoding::slot::SlotRange;
 use rocksdb::ReadOptions;
 
 use crate::cursor::Cursor;
 use crate::db::Db;
 use crate::error::Result;
+use crate::key_counts::Counts;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::read_probe::may_read_file;
@@ -56,6 +58,11 @@ impl<'a> Snapshot<'a> {
     /// The last write that it sees.
     pub fn last_write(&self) -> u64 {
         self.open.at
+    }
+
+    /// [`Read::latest_key_count`], if that needs no scan.
+    pub(crate) fn loaded_key_count(&self, namespace: u32, slots: SlotRange) -> Option<u64> {
+        self.rows.key_counts.read(|counts| counts.sum(namespace, slots))?
     }
 
     /// Makes reads with `options` see this state.
@@ -111,9 +118,24 @@ impl<'a> Snapshot<'a> {
         let source = Source { db, table, readers, family, state, scanner, caching };
         Cursor::new(source, range, direction)
     }
+
+    /// Adds all rows of family `slot_stats`. `None` if one cannot be read or added.
+    pub(crate) fn scan_key_counts(&self, counts: &mut Counts) -> Option<()> {
+        let mut rows = self.cursor(Family::SlotStats, KeyRange::all(), Direction::Forward).ok()?;
+        while let Some((row, value)) = rows.next().ok()? {
+            counts.add(row, value)?;
+        }
+        Some(())
+    }
 }
 
 impl Read for Snapshot<'_> {
+    fn latest_key_count(&self, namespace: u32, slots: SlotRange) -> Option<u64> {
+        let latest = || Snapshot::take(self.db, self.rows, self.readers);
+        self.rows.key_counts.load(|counts| latest().scan_key_counts(counts));
+        self.loaded_key_count(namespace, slots)
+    }
+
     fn may_be_locked(&self, slot: u16) -> bool {
         self.rows.locks.may_be_locked_at(slot, self.open.at)
     }

@@ -4,13 +4,17 @@
 //! start; zero with [`crate::Options::statistics`] off), and the engine's own counters. A property
 //! that RocksDB does not answer reads as zero: a metric is not worth an error.
 
+use std::sync::atomic::Ordering;
+
 use neokv_encoding::family::Family;
+use neokv_encoding::slot::SlotRange;
 use rocksdb::properties::{self, PropName};
 use rocksdb::statistics::Ticker;
 
 use crate::engine::Engine;
 use crate::histogram::Histogram;
 use crate::orphans::OrphanStats;
+use crate::rows::Deadlines;
 use crate::rows::RowStats;
 
 /// One family's share. Sizes in bytes.
@@ -131,6 +135,30 @@ impl Engine {
             orphans: self.0.orphans.stats(),
             rows: self.0.rows.stats(),
         }
+    }
+
+    /// Calls `visit` for each run of these slots in which a wanted namespace has keys: with the
+    /// namespace, the run, and its number of keys. The first call reads their rows.
+    ///
+    /// Returns false if the counts are not kept in memory. Family `slot_stats` has them then.
+    pub fn visit_key_counts(
+        &self,
+        slots: &[SlotRange],
+        is_wanted: impl Fn(u32) -> bool,
+        mut visit: impl FnMut(u32, SlotRange, u64),
+    ) -> bool {
+        let key_counts = &self.0.rows.key_counts;
+        key_counts.load(|counts| self.snapshot().scan_key_counts(counts));
+        let visited = key_counts.read(|counts| {
+            slots.iter().for_each(|slots| counts.visit(*slots, &is_wanted, &mut visit));
+        });
+        visited.is_some()
+    }
+
+    /// How often the index of expiring keys has been written to since the store was opened.
+    pub fn deadline_writes(&self) -> u64 {
+        let Deadlines { added, removed } = &self.0.rows.deadlines;
+        added.load(Ordering::Relaxed).wrapping_add(removed.load(Ordering::Relaxed))
     }
 
     /// Durations of the syncs of the write-ahead log; `None` if the store is open read-only.

@@ -12,6 +12,7 @@ use crate::bugs::{self, BUGS};
 use crate::catalog_bugs::CATALOG_BUGS;
 use crate::copy_bugs::COPY_BUGS;
 use crate::feed_bugs::FEED_BUGS;
+use crate::pipeline_bugs::PIPELINE_BUGS;
 use crate::row_bugs::ROW_BUGS;
 use crate::run::Outcome;
 use crate::scenario::{Mode, Scenario};
@@ -65,6 +66,7 @@ impl Runner {
             Mode::Feed => Some("--feed".into()),
             Mode::Spanning => Some("--spanning".into()),
             Mode::Search => Some("--search".into()),
+            Mode::Pipelines => Some("--pipelines".into()),
         };
         [Some(format!("--seed={seed}")), stores, mode, steps, only].into_iter().flatten().collect()
     }
@@ -149,6 +151,7 @@ pub fn find_bugs(part: &str) -> io::Result<bool> {
     let all = all.chain(SPANNING_BUGS.iter().map(|bug| (bug, Mode::Spanning)));
     let all = all.chain(SEARCH_BUGS.iter().map(|bug| (bug, Mode::Search)));
     let all = all.chain(FEED_BUGS.iter().map(|bug| (bug, Mode::Feed)));
+    let all = all.chain(PIPELINE_BUGS.iter().map(|bug| (bug, Mode::Pipelines)));
     for (bug, mode) in all.filter(|(bug, _)| bug.name.contains(part)) {
         let runner = Runner { bug: Some(bug.name), mode, ..Runner::default() };
         let (within, needs) = bug.seeds;

@@ -17,7 +17,7 @@
 //! | [`workloads`] | what is sent on the data path, and its checkers |
 //! | [`catalog`] | users and function libraries: their changes, and their checks |
 //! | [`faults`] | how the faults are carried out |
-//! | [`run`], [`bugs`], [`catalog_bugs`], [`copy_bugs`], [`feed_bugs`], [`row_bugs`], [`search_bugs`], [`spanning_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
+//! | [`run`], [`bugs`], [`catalog_bugs`], [`copy_bugs`], [`feed_bugs`], [`pipeline_bugs`], [`row_bugs`], [`search_bugs`], [`spanning_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
 //!
 //! # A run
 //!
@@ -84,6 +84,7 @@
 //! | flush | outside cluster mode, `FLUSHDB` removes what was written before it, and nothing else |
 //! | untagged | append without hash tags, outside cluster mode: requests span Regions, and race single writes |
 //! | search | a search on any store has every acknowledged write, no expired document and no half of a transaction within a slot; `FLAT` equals brute force |
+//! | pipelines | the reads, writes, transactions and scripts of a pipeline take effect in the order sent; outside cluster mode also across Regions |
 //! | deposed | a store that is cut off serves no old value, to a command, a transaction or a script |
 //! | feed | consumers that crash and resume get every acknowledged write once, in whole units, or a justified `CHANGESLOST`; replayed, every kind of effect gives the same keys |
 //!
@@ -94,7 +95,8 @@
 //! With `--spanning` each seed runs one of append, transfers, queues, leases, flush and feed
 //! without hash tags. Steps of transactions are delayed and lost, and no lock may remain.
 //!
-//! 5% of the seeds also run `search`. With `--search` it is every seed's only workload.
+//! 5% of the seeds also run `search`. With `--search` it is every seed's only workload. The
+//! same holds for `pipelines`, with 2.5% and `--pipelines`.
 //!
 //! # Marked places
 //!
@@ -123,7 +125,8 @@
 //! keys are in `dev/simulation/src/row_bugs.rs`, and those of search indexes in
 //! `dev/simulation/src/search_bugs.rs`. Those of the catalog are in
 //! `dev/simulation/src/catalog_bugs.rs`, and those of copied directories in
-//! `dev/simulation/src/copy_bugs.rs`.
+//! `dev/simulation/src/copy_bugs.rs`. Those of pipelines are in
+//! `dev/simulation/src/pipeline_bugs.rs`.
 
 #[path = "../../../tests/src/async_client.rs"]
 mod async_client;
@@ -144,6 +147,7 @@ mod machine;
 mod network;
 mod operator;
 mod pace;
+mod pipeline_bugs;
 mod places;
 mod plant;
 mod process;
@@ -201,6 +205,9 @@ struct Options {
     /// Test only search indexes: every seed has their workload, and half follow a plot for it
     #[arg(long, conflicts_with_all = ["plain", "feed", "spanning", "stores"])]
     search: bool,
+    /// Test only mixed pipelines: every seed has their workload, half of them across Regions
+    #[arg(long, conflicts_with_all = ["plain", "feed", "spanning", "search", "stores"])]
+    pipelines: bool,
     /// Run one seed. If it fails, find a small set of its faults that still does
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     seed: Option<u64>,
@@ -238,6 +245,7 @@ fn main() -> ExitCode {
         Options { feed: true, .. } => Mode::Feed,
         Options { spanning: true, .. } => Mode::Spanning,
         Options { search: true, .. } => Mode::Search,
+        Options { pipelines: true, .. } => Mode::Pipelines,
         _ => Mode::Full,
     };
     let runner = Runner { stores, bug: None, has_steps: options.json, mode };

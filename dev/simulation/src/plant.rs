@@ -7,12 +7,13 @@ use crate::bugs::{BUGS, Bug, VARIABLE};
 use crate::catalog_bugs::CATALOG_BUGS;
 use crate::copy_bugs::COPY_BUGS;
 use crate::feed_bugs::FEED_BUGS;
+use crate::pipeline_bugs::PIPELINE_BUGS;
 use crate::row_bugs::ROW_BUGS;
 use crate::search_bugs::SEARCH_BUGS;
 use crate::spanning_bugs::SPANNING_BUGS;
 
 fn all() -> impl Iterator<Item = &'static Bug> {
-    [BUGS, CATALOG_BUGS, COPY_BUGS, ROW_BUGS, SPANNING_BUGS, FEED_BUGS, SEARCH_BUGS]
+    [BUGS, CATALOG_BUGS, COPY_BUGS, ROW_BUGS, SPANNING_BUGS, FEED_BUGS, SEARCH_BUGS, PIPELINE_BUGS]
         .into_iter()
         .flatten()
 }

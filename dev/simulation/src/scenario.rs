@@ -5,6 +5,7 @@
 
 mod data_path;
 mod journal;
+mod pipelines;
 mod plots;
 mod search;
 mod spanning;
@@ -41,6 +42,8 @@ pub enum Mode {
     Spanning,
     /// Search indexes as the only workload.
     Search,
+    /// Mixed pipelines as the only workload, on three stores.
+    Pipelines,
 }
 
 /// A cluster and what happens to it.
@@ -138,7 +141,7 @@ impl Scenario {
     /// Draws a scenario.
     pub fn draw(seed: u64, stores: Option<usize>, mode: Mode) -> Scenario {
         let rng = &mut Rng::with_seed(seed);
-        let stores = stores.or((mode == Mode::Spanning).then_some(3));
+        let stores = stores.or(matches!(mode, Mode::Spanning | Mode::Pipelines).then_some(3));
         let count = stores.unwrap_or(pick(rng, [3, 3, 3, 4, 4, 4, 5, 5, 6, 9]));
         let replicas = pick(rng, [1, 2, 3, 3, 3, 3, 3, 3, 4, 5]).min(count);
         let zone = |store: usize| ['a', 'b', 'c'].get(store).copied();
@@ -191,12 +194,15 @@ impl Scenario {
                 scenario.add_untagged();
             } else if mode == Mode::Full && seed % 20 == 16 {
                 scenario.add_search();
+            } else if mode == Mode::Full && seed % 40 == 39 {
+                scenario.data_path.workloads.push(Workload::Pipelines);
             }
         }
         match mode {
             Mode::Full => scenario.draw_journal(rng),
             Mode::Plain => {}
             Mode::Search => scenario.draw_search(seed, rng),
+            Mode::Pipelines => scenario.draw_pipelines(seed, rng),
             Mode::Feed => scenario.draw_feed(seed, rng),
             Mode::Spanning => scenario.draw_spanning(seed, rng),
         }

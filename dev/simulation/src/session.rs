@@ -264,11 +264,16 @@ impl Session {
 
     /// Sends a request to this store, and follows no redirection.
     pub async fn call_on(&mut self, host: usize, request: Request) -> Call {
+        self.pipeline_on(host, &[request]).await.pop().unwrap_or_default()
+    }
+
+    /// The same for several requests.
+    pub async fn pipeline_on(&mut self, host: usize, requests: &[Request]) -> Vec<Call> {
         if !self.connections.contains_key(&host) {
             let connection = self.connect(host).await;
             self.connections.extend(connection.map(|it| (host, it)));
         }
-        self.continue_on(host, &[request]).await.pop().unwrap_or_default()
+        self.continue_on(host, requests).await
     }
 
     /// Closes the connection to a store, which ends its watches.

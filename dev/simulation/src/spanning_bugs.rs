@@ -107,7 +107,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
     Bug {
         name: "spanning: EXEC ignores locks of watched keys",
         seeds: TRANSFERS,
-        edits: &[[RUN, "self.check_watched_locks(watches)?", "()"]],
+        edits: &[["redis/src/evaluate/transaction.rs", "self.check_watched_locks(watches)?", "()"]],
     },
     Bug {
         name: "spanning: Lock overtakes Begin",

@@ -132,6 +132,7 @@ impl Parts {
             notes.sequence.advance(engine.0.db.raw().latest_sequence_number());
             files::finish(&engine)?;
             engine.index_locks()?;
+            engine.0.rows.key_counts.enable();
             engine.restore_changes()?;
             engine.filter_if_empty();
         }

@@ -82,6 +82,7 @@ use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::changed::{ChangedKeys, Prefix};
 use crate::families;
+use crate::key_counts::KeyCounts;
 use crate::lock_index::LockIndex;
 use crate::range::{Direction, KeyRange};
 use crate::readers::{ReaderTicket, Readers};
@@ -177,6 +178,7 @@ pub(crate) struct RowTable {
     pub(crate) watches: Arc<Mutex<Watches>>,
     /// Likewise.
     pub(crate) changed: ChangedKeys,
+    pub(crate) key_counts: KeyCounts,
     pub(crate) locks: Arc<LockIndex>,
     /// Whether a string of the older format was stored since the store opened.
     has_written_older_string: AtomicBool,
@@ -243,6 +245,7 @@ impl RowTable {
             ranges: Ranges::new(),
             watches: Arc::default(),
             changed: ChangedKeys::default(),
+            key_counts: KeyCounts::default(),
             locks: Arc::default(),
             doorkeeper: Doorkeeper::new(bounds.rows),
             has_written_older_string: AtomicBool::new(false),
@@ -372,6 +375,7 @@ impl RowTable {
     /// Makes one write of what several batches hold.
     pub(crate) fn commit(&self, batches: &mut [Pending]) {
         let mut order = self.order.lock();
+        let mut key_counts = self.key_counts.lock();
         let at = order.last + 1;
         for pending in &*batches {
             order.dirty_bytes += pending.memory();
@@ -379,6 +383,9 @@ impl RowTable {
             pending.ranges.end(at);
             self.shards.at_places(pending.places(), |shard, place| {
                 let Some(row) = shard.at(place.at) else { return };
+                if row.family == Family::SlotStats {
+                    key_counts.note(row.key(), row.newest().value());
+                }
                 row.stamp(at);
                 if !row.set_dirty() {
                     order.dirty.push(place);
@@ -400,7 +407,7 @@ impl RowTable {
         }
         order.last = at;
         self.published.store(at, Ordering::Release);
-        drop((watches, order));
+        drop((watches, key_counts, order));
         self.forget_replaced(batches);
     }
 

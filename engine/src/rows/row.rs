@@ -320,6 +320,11 @@ impl Row {
         self.is_dirty() || self.made.is_pending()
     }
 
+    /// Whether it does not exist, neither here nor in RocksDB.
+    pub(crate) fn is_known_absent(&self) -> bool {
+        !self.is_written() && !self.see_newest().exists
+    }
+
     /// Puts a version of `batch` on top. Returns the one that the batch had made before, if it had.
     pub(crate) fn write(&mut self, version: Version, batch: u32) -> Option<Replaced> {
         self.set_touched();

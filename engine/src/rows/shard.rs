@@ -7,6 +7,7 @@
 //! arrived  places                            those that are in no group until somebody walks
 //! ```
 
+use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use std::hint::black_box;
 use std::ops::RangeInclusive;
@@ -20,14 +21,14 @@ use neokv_encoding::journal::RowKey;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::filter::Filters;
-use super::group::{Bounds, GroupOf, Groups, slot_at};
+use super::group::{Bounds, GroupOf, Groups, SLOT, slot_at};
 use super::page::Page;
 use super::room::Held;
 use super::row::{Found, Row};
 use super::slab::Slab;
 use super::stats::Lookups;
 use super::{Sight, Value};
-use crate::range::{Direction, FamilyRanges};
+use crate::range::{Direction, FamilyRanges, KeyRange};
 
 /// Parts. Two threads meet at one of them seldom enough.
 pub(crate) const SHARDS: u16 = 64;
@@ -389,6 +390,18 @@ impl Shards {
         }
     }
 
+    /// The numbers of the parts that may have rows of these ranges.
+    pub(crate) fn of_ranges(&self, ranges: &[(Family, KeyRange)]) -> BTreeSet<u32> {
+        let only_part = |(family, range): &(Family, KeyRange)| {
+            let slot = range.start.get(..SLOT)?;
+            let group = GroupOf::of(*family, slot);
+            let is_one_group = matches!(group, GroupOf::Slot(_)) && range.end.starts_with(slot);
+            is_one_group.then(|| self.number(*family, group))
+        };
+        let parts: Option<_> = ranges.iter().map(only_part).collect();
+        parts.unwrap_or_else(|| (0..SHARDS.into()).collect())
+    }
+
     /// A part, by its number.
     #[inline]
     pub(crate) fn lock(&self, number: u32) -> MutexGuard<'_, Shard> {
@@ -495,58 +508,4 @@ impl Shards {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::row::{Made, Version};
-    use super::*;
-    use std::ops::Bound;
-
-    #[test]
-    fn rows_that_come_and_go_leave_nothing_for_walks() {
-        const KEY: &[u8] = b"\0\x01key";
-        let mut shard = Shard::new(SeedableRandomState::default(), Arc::default(), 0);
-        let hasher = shard.hasher.clone();
-        let row = |key: &[u8]| {
-            let hash = short(hash_of(&hasher, Family::Metadata, key));
-            Row::new(Family::Metadata, hash, Version::new(key, Some(b""), Made::by(1)))
-        };
-        let walked = |shard: &mut Shard| {
-            let mut page = Page::default();
-            let group = (Family::Metadata, GroupOf::of(Family::Metadata, KEY));
-            let all = ((Bound::Unbounded, Bound::Unbounded), Direction::Forward);
-            shard.page(group, all, Sight::Batch, 9, &mut page);
-            let mut keys = Vec::new();
-            while let Some((key, _)) = page.row() {
-                keys.push(key.to_vec());
-                page.step();
-            }
-            keys
-        };
-        for _ in 0..10_000 {
-            let place = shard.insert(row(KEY));
-            shard.show(place);
-            shard.remove(place);
-        }
-        assert!(shard.arrived.len() < 200, "{}", shard.arrived.len());
-        // Its place stands there already, more than once.
-        let place = shard.insert(row(KEY));
-        assert!(walked(&mut shard).is_empty(), "nobody has shown it");
-        shard.show(place);
-        assert_eq!(walked(&mut shard), [KEY]);
-        shard.hide(place);
-        assert!(walked(&mut shard).is_empty());
-        shard.show(place);
-        shard.show(place);
-        assert_eq!(walked(&mut shard), [KEY]);
-        // It leaves as one that has arrived, and the list is cleared before it comes again.
-        shard.hide(place);
-        shard.show(place);
-        shard.hide(place);
-        for _ in 0..10 {
-            let other = shard.insert(row(b"\0\x01other"));
-            shard.show(other);
-            shard.remove(other);
-        }
-        shard.show(place);
-        assert_eq!(walked(&mut shard), [KEY]);
-    }
-}
+mod tests;

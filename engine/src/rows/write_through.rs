@@ -70,6 +70,8 @@ impl RowTable {
         // A watch that begins from here on cannot read before the gate opens.
         self.watches.lock().touch_all();
         self.queue_keys(batches, at);
+        // Likewise: a new copy is made from a read.
+        self.key_counts.forget();
         self.changed.note(|queue| {
             changed.rows.iter().for_each(|(family, key, _)| queue.add_row(*family, key, at));
             queue.add_ranges(&changed.ranges, at);
@@ -114,8 +116,13 @@ impl RowTable {
         let ranges = FamilyRanges::new(&changed.ranges);
         if !ranges.is_empty() {
             self.forget_ranges(&ranges);
-            for (number, mut shard) in self.shards.each() {
+            for number in self.shards.of_ranges(&changed.ranges) {
+                let mut shard = self.shards.lock(number);
                 for place in shard.places_in(&ranges) {
+                    // Otherwise each flush would pay again for the rows of all flushes before it.
+                    if shard.at(place).is_some_and(|row| row.is_known_absent()) {
+                        continue;
+                    }
                     add_version(&mut shard, place, None, at);
                     clean.push(Place { shard: number, at: place });
                 }
@@ -160,6 +167,7 @@ impl RowTable {
         // It counts as a write-through, so that a row that was read earlier is not cached.
         let _no_read_opens = self.gate.write();
         self.watches.lock().touch_all();
+        self.key_counts.forget();
         order.last += 1;
         self.changed.note(|queue| queue.add_ranges(ranges, order.last));
         self.through.store(order.last, Ordering::SeqCst);

@@ -34,11 +34,12 @@ pub(crate) const COMMANDS: &[Command] = commands! { Connection;
         "Reply with PONG, or with the message if there is one.",
         arguments: &[string("message").optional()],
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-        roles: &[ForSubscribers],
+        roles: &[ForSubscribers, IgnoresWrites],
         in_script: Some(|_, args| pong(args));
     "echo", 2, session!(|_, args| pong(args)), [Loading Stale Fast], "1.0.0", "O(1)",
         "Echo the given message back to the client.",
         arguments: &[string("message")],
+        roles: &[IgnoresWrites],
         in_script: Some(|_, args| pong(args));
     "hello", -1, session!(hello), [NoScript Loading Stale Fast NoAuth AllowBusy], "6.0.0", "O(1)",
         "Select RESP2 or RESP3, optionally authenticate, and return server details.",

@@ -10,6 +10,7 @@ use crate::clients::pubsub::{ChannelKind, Message, Subscriber};
 use crate::command::table;
 use crate::error::CommandError;
 use crate::keyspace::glob::Pattern;
+use crate::state::services::Services;
 
 /// The commands of this file.
 pub(crate) const COMMANDS: &[Command] = commands! { PubSub;
@@ -134,6 +135,12 @@ pub fn message(namespace: u32, args: &Args) -> Result<Message, CommandError> {
 fn publish(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     cx.session.has_unacknowledged = cx.host.services().peers.is_one_server();
     Ok(Reply::count(cx.host.services().publish(message(cx.session.namespace(), args)?)))
+}
+
+/// The reply to a PUBLISH or SPUBLISH that a leader has sent for a client of this node.
+pub(crate) fn reach(services: &Services, namespace: u32, args: &Args) -> Reply {
+    let reached = message(namespace, args).map(|message| services.pubsub.reach(&message));
+    reached.map_or_else(|error| error.reply(), Reply::count)
 }
 
 fn channels(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {

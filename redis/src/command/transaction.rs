@@ -11,7 +11,7 @@ use crate::session::queue::Queue;
 pub(crate) const COMMANDS: &[Command] = commands! { Transactions;
     "multi", 1, session!(multi), [NoScript Loading Stale Fast AllowBusy], "1.2.0", "O(1)",
         "Queue the following commands until EXEC or DISCARD.",
-        roles: &[BeginsTransaction];
+        roles: &[BeginsTransaction, IgnoresWrites];
     "exec", 1, session!(exec), [NoScript Loading Stale SkipSlowlog], "1.2.0",
         "Depends on what was queued",
         "Run the queued commands atomically; nil if a watched key has changed.",

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::joined::has_only_short_reads;
 use crate::command::Handler;
 use crate::machine::LogCommand;
 use crate::peers::rpc::Requester;
@@ -25,13 +26,15 @@ pub(crate) const MAX_KEYS: usize = 8192;
 /// Set once a kill or the time limit has ended a run of a request: the error in place of another.
 pub(crate) type Stopped = Arc<OnceLock<Reply>>;
 
-/// Requests in the order in which they run. The first three lists have an item for each.
+/// Requests in the order in which they run. The first four lists have an item for each.
 #[derive(Clone, Default)]
 pub(crate) struct Requests {
     /// Commands, scripts or transactions, without their watches.
     pub(crate) commands: Vec<LogCommand>,
     pub(super) requesters: Vec<Option<Requester>>,
     pub(crate) stopped: Vec<Stopped>,
+    /// Whether each has [joined](super::joined) the others, and comes back if it reads too much.
+    pub(super) budgeted: Vec<bool>,
     /// Their clients, each with the time at which it has asked.
     pub(crate) clients: Vec<(Caller, Instant)>,
     /// The token of each WATCH, and its keys by their rows in `metadata`, sorted by the first keys.
@@ -52,7 +55,9 @@ impl Requests {
         self.commands.len()
     }
 
+    /// Adds a request of the same client. The first one must get a reply, so it has no budget.
     pub(crate) fn push(&mut self, command: LogCommand, requester: Option<Requester>) {
+        self.budgeted.push(!self.commands.is_empty() && has_only_short_reads(&command));
         self.commands.push(command);
         self.requesters.push(requester);
         self.stopped.push(Stopped::default());
@@ -110,12 +115,14 @@ impl Requests {
         self.commands.truncate(1);
         self.requesters.truncate(1);
         self.stopped.truncate(1);
+        self.budgeted.truncate(1);
     }
 
     fn append(&mut self, other: Requests) {
         self.commands.extend(other.commands);
         self.requesters.extend(other.requesters);
         self.stopped.extend(other.stopped);
+        self.budgeted.extend(other.budgeted);
         self.clients.extend(other.clients);
         self.avoids_watches |= other.avoids_watches;
         self.watches.extend(other.watches);

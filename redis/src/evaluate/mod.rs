@@ -1,7 +1,8 @@
 //! What the leader evaluates before it proposes: scripts, transactions that read or are watched,
-//! blocking commands, JSON writes, every write to a key that a client watches or waits for, and all
-//! writes while keyspace notifications are on. In a cluster the next few entries are evaluated too,
-//! so that scripts overlap with them. Scripts and transactions that only read run on a snapshot.
+//! blocking commands, JSON writes, writes with [`joined`] reads or messages, every write to a key
+//! that a client watches or waits for, and all writes while keyspace notifications are on. In a
+//! cluster the next few entries are evaluated too, so that scripts overlap with them. Scripts and
+//! transactions that only read run on a snapshot.
 //!
 //! ```text
 //! queued    EVAL …          RPUSH q a    EXEC (watched)    BLPOP r 0
@@ -20,6 +21,7 @@ mod events;
 mod fenced;
 pub(crate) mod groups;
 mod interests;
+pub(crate) mod joined;
 mod observe;
 mod overtaken;
 mod quota;
@@ -30,6 +32,7 @@ mod script;
 mod snapshot;
 mod spanning;
 pub(crate) mod touched;
+mod transaction;
 mod waiters;
 mod watches;
 

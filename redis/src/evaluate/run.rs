@@ -10,7 +10,7 @@ use neokv_commands::command::server::check_flush;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_engine::reserve::Shortage;
 use neokv_engine::simulation::{self, Place};
-use neokv_engine::{EngineError, Unapplied};
+use neokv_engine::{EngineError, ReadBudget, Unapplied};
 use neokv_raftstore::Attachments;
 use neokv_raftstore::{Evaluation, EvaluationContext, Outcome, Projection};
 use neokv_resp::Reply;
@@ -18,21 +18,18 @@ use neokv_resp::Reply;
 use super::fenced::Fenced;
 use super::interests::{Tenure, tenure};
 use super::waiters::{End, Waiter};
-use super::watches::Watch;
 use super::{RedisEvaluator, RunNotes};
 use crate::access::quota::Meter;
-use crate::access::schema::OPEN_NAMESPACE;
 use crate::catalog::fence::REFUSAL;
 use crate::clients::pubsub::Message;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Role, Scope};
 use crate::command::{CommandResult, Handler, args, pubsub};
 use crate::error::CommandError;
-use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};
+use crate::machine::{Draft, LogCommand, Mark, Statement};
 use crate::namespace::{DATABASES, in_database};
 use crate::peers::rpc::{Requester, User};
 use crate::state::feed::ONLY_XREAD;
-use crate::state::scripts::TIME_LIMIT;
 use crate::state::services::Services;
 
 /// After this time the remaining requests wait for the next entry, so that replies keep flowing.
@@ -67,6 +64,12 @@ pub(super) struct Run<'e> {
     pub(super) deferral: Option<Deferral>,
     /// Of a spanning request: the least shortage of space that refuses one of its commands.
     pub(super) refused_from: Option<Shortage>,
+    /// Of spanning requests, by position: whether each has a budget.
+    pub(super) budgeted: &'e [bool],
+    /// What the current request may still read, if it has [joined](super::joined) writes.
+    pub(super) budget: Option<ReadBudget>,
+    /// The same for all such requests together.
+    pub(super) joined_rows_left: u32,
 }
 
 /// Why a request is undone as a whole, and runs again.
@@ -75,6 +78,8 @@ pub(super) enum Deferral {
     Locked(Bytes),
     /// It needs the Region of this slot.
     Elsewhere(u16),
+    /// It has joined writes, and would hold them up.
+    OverBudget,
 }
 
 /// What happens outside the data if the entry takes effect.
@@ -119,6 +124,9 @@ impl<'e> Run<'e> {
             may_span: evaluator.services.may_span(),
             deferral: None,
             refused_from: None,
+            budgeted: &[],
+            budget: None,
+            joined_rows_left: super::joined::ENTRY_ROWS,
             fenced: Fenced::now(&evaluator.services),
         }
     }
@@ -155,6 +163,9 @@ impl<'e> Run<'e> {
             let mut keys = command.calls().flat_map(|(command, args)| keys(command.keys, args));
             let slots = self.cx.descriptor.slots;
             let is_here = slots == SlotRange::ALL || keys.all(|key| slots.contains(slot_of(key)));
+            if !is_here {
+                deferred_until = self.requesters.submission_end(index);
+            }
             if !is_here || index < deferred_until {
                 outcomes.push(Outcome::Misrouted);
                 continue;
@@ -169,6 +180,7 @@ impl<'e> Run<'e> {
                 }
             };
             self.draft.begin_request();
+            self.budget = self.budget_of(index, command);
             let before = self.checkpoint();
             let requester = self.requesters.get::<Requester>(index);
             self.user = requester.and_then(|it| it.user.as_deref());
@@ -242,6 +254,9 @@ impl<'e> Run<'e> {
                 let statement = Statement { namespace: *namespace, command, args: args.clone() };
                 match command.handler {
                     Handler::Evaluated => Ok(self.script(&statement, true)),
+                    Handler::Session(_) if command.is(Role::Publishes) => {
+                        self.queued_message(&statement)
+                    }
                     _ if command.is_step() => self.step(&statement),
                     _ => self.command(&statement),
                 }
@@ -290,7 +305,10 @@ impl<'e> Run<'e> {
             unlocked.inspect_err(|error| self.note_obstacle(error))?;
         }
         self.note_read(statement);
-        let result = self.metered(&mut again, |run| run.run_and_notify(statement));
+        let result = match self.budget {
+            Some(budget) => self.read_within(statement, budget),
+            None => self.metered(&mut again, |run| run.run_and_notify(statement)),
+        };
         simulation::stall(Place::Command);
         match &result {
             Ok(_) if self.is_spanning() => {
@@ -321,84 +339,9 @@ impl<'e> Run<'e> {
         Ok(Reply::Ok)
     }
 
-    fn watch(&mut self, namespace: u32, keys: &[Bytes]) -> CommandResult {
-        let view = self.draft.view(namespace);
-        let mut watch = Watch { namespace, keys: Vec::new(), exists: false, expire_ms: None };
-        for key in keys {
-            // An argument shares the connection's read buffer.
-            watch.keys.push(Bytes::copy_from_slice(key));
-            let Some(expire_ms) = view.next_expiry(key)? else { continue };
-            watch.exists = true;
-            if expire_ms != 0 {
-                watch.expire_ms = Some(watch.expire_ms.map_or(expire_ms, |it| it.min(expire_ms)));
-            }
-        }
-        let token = self.evaluator.next_id();
-        self.evaluator.interests.watch(self.region(), self.tenure(), token, watch);
-        Ok(Reply::count(token))
-    }
-
-    fn transaction(&mut self, transaction: &Transaction) -> CommandResult {
-        let Transaction { statements, watches } = transaction;
-        let RedisEvaluator { interests, services, .. } = self.evaluator;
-        let until_ms = interests.hold_until((self.region(), self.tenure()), watches);
-        // A view notes the deadline, so that a read which overtakes it also breaks the watch.
-        let holds = until_ms.is_some_and(|ms| !self.draft.view(OPEN_NAMESPACE).is_expired(ms));
-        if !holds {
-            return Ok(Reply::NilArray);
-        } else if !watches.is_empty() {
-            self.check_watched_locks(watches)?;
-        }
-        if statements.iter().any(|it| self.fenced.refuses(it)) {
-            let text = format!("EXECABORT Transaction discarded because of: {REFUSAL}");
-            return Err(CommandError::custom(text));
-        }
-        let quota = statements.first().and_then(|it| services.tenants().time_limit(it.namespace));
-        let (began, limit) = (Instant::now(), quota.unwrap_or(TIME_LIMIT));
-        let (start, mut replies) = (self.draft.mark(), Vec::with_capacity(statements.len()));
-        let waited = self.waited();
-        self.stopped = None;
-        for statement in statements {
-            // A Region's writes wait for the whole transaction, whatever that waits for.
-            let exempt = self.waited().saturating_sub(waited).min(TIME_LIMIT);
-            if began.elapsed() >= if self.holds_writes { limit } else { limit + exempt } {
-                let text = format!(
-                    "EXECABORT Transaction discarded because it exceeded the time limit of \
-                     {limit:?}; split it into smaller transactions"
-                );
-                let error = CommandError::custom(text.clone());
-                (self.aborted, self.stopped) = (Some(error.reply()), Some(text.into()));
-                return Err(error);
-            }
-            let before = self.draft.mark();
-            let result = match statement.command.handler {
-                Handler::Evaluated => Ok(self.script(statement, false)),
-                Handler::Session(_) if statement.command.is(Role::Publishes) => {
-                    self.queued_message(statement)
-                }
-                _ => self.command(statement),
-            };
-            self.draft.release(start, before);
-            let reply = match result {
-                _ if self.deferral.is_some() => return self.end_deferred(),
-                Ok(reply) => reply,
-                Err(CommandError::LimitExceeded) => return Err(CommandError::custom(TOO_LARGE)),
-                Err(error) if error.is_fault() => return Err(error),
-                Err(error) => error.reply(),
-            };
-            self.draft.hold(&reply);
-            // Nothing else counts the replies of scripts that call no command.
-            if self.draft.is_over_limit() {
-                return Err(CommandError::custom(TOO_LARGE));
-            }
-            replies.push(reply);
-        }
-        Ok(Reply::Array(replies))
-    }
-
-    /// Runs a PUBLISH or SPUBLISH of a transaction. It holds only what the client has sent, so no
-    /// limit counts it. The client's own node replies with the number of its subscribers.
-    fn queued_message(&mut self, statement: &Statement) -> CommandResult {
+    /// Runs a PUBLISH or SPUBLISH of a transaction or pipeline. It holds only what the client has
+    /// sent, so no limit counts it. The client's own node replies with the number of subscribers.
+    pub(super) fn queued_message(&mut self, statement: &Statement) -> CommandResult {
         let owner = self.evaluator.services.databases.owner(statement.namespace);
         self.effects.messages.push((pubsub::message(owner, &statement.args)?, false));
         Ok(Reply::Integer(0))

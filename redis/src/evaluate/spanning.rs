@@ -87,6 +87,7 @@ impl RedisEvaluator {
         (run.holds_writes, run.spanning) = (false, Some(notes));
         run.draft = run.draft.reporting(&notes.unindexed);
         run.draft.redirect(rows);
+        run.budgeted = &requests.budgeted;
         let reply = |outcome| if let Outcome::Reply(reply) = outcome { Some(reply) } else { None };
         let replies = Vec::from_iter(run.requests(&requests.commands).into_iter().map_while(reply));
         let last = requests.stopped.get(replies.len().checked_sub(1)?)?;
@@ -243,6 +244,7 @@ impl Run<'_> {
         self.aborted = None;
         match why {
             Deferral::Elsewhere(slot) => Outcome::Needs { slot },
+            Deferral::OverBudget => Outcome::Misrouted,
             Deferral::Locked(key) => {
                 self.evaluator.contention.note_met(request, key);
                 Outcome::Misrouted

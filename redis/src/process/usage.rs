@@ -6,8 +6,9 @@
 //! cannot be read is 0, never a guess.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tikv_jemalloc_ctl::{Access, AsName, epoch, stats};
 
 /// Memory in bytes.
@@ -48,6 +49,15 @@ impl Memory {
             peak: PEAK.fetch_max(allocated, Ordering::Relaxed).max(allocated),
             rss_peak: kilobytes(&status, "VmHWM:"),
         }
+    }
+
+    /// The same, unless they were asked in the last 10 ms. The allocator takes long to sum its
+    /// arenas, and many clients send INFO when they connect.
+    pub(crate) fn recent() -> Memory {
+        static LAST: Mutex<Option<(Instant, Memory)>> = Mutex::new(None);
+        let mut last = LAST.lock();
+        last.take_if(|(at, _)| at.elapsed() >= Duration::from_millis(10));
+        last.get_or_insert_with(|| (Instant::now(), Memory::now())).1
     }
 
     /// Memory of the whole machine in bytes.

@@ -14,6 +14,7 @@ use neokv_raftstore::Store;
 use neokv_raftstore::transport::Transport;
 use tokio::sync::Semaphore;
 
+use super::expiring::RecentCounts;
 use crate::access::password::Password;
 use crate::access::schema::Schema;
 use crate::access::tenants::Tenants;
@@ -71,6 +72,8 @@ pub struct Context {
     pub schema: Schema,
     /// Whether keys of one command must share a slot, as in Redis Cluster.
     pub cluster_mode: bool,
+    /// For INFO and the metrics.
+    pub(crate) expiring: RecentCounts,
     /// The connections.
     pub clients: Clients,
     /// The counters.
@@ -151,6 +154,7 @@ impl Context {
             limits,
             schema,
             cluster_mode: settings.config.cluster_mode,
+            expiring: RecentCounts::default(),
             clients,
             stats: ServerStats::new(names()),
             blocking_reads: Semaphore::new(shares.blocking_reads),

@@ -8,6 +8,11 @@
 //! | the keys' records | there are few keys | long values use the budget up |
 //!
 //! If neither is complete, the records that were read are a sample: slots are hashes of the keys.
+//!
+//! Many clients send INFO when they connect, so a count that has read many rows is used again.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Cause;
@@ -15,6 +20,7 @@ use neokv_encoding::key::{self, ExpireKey, UserKey};
 use neokv_encoding::metadata::decode_deadlines;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read};
+use parking_lot::Mutex;
 
 use crate::process::clock;
 use crate::state::facts::Expiring;
@@ -28,6 +34,62 @@ const ROWS_PER_SEEK: u64 = 4;
 
 /// This many rows of the index are compared with their records.
 const CHECKED_ROWS: usize = 64;
+
+/// Up to this many keys are counted anew each time.
+const FEW_KEYS: u64 = 2048;
+
+/// How long a count of more keys is used again: an estimate always, an exact one until a deadline
+/// changes.
+const REUSED_FOR: Duration = Duration::from_secs(1);
+
+/// The recent counts that were expensive, by [`Counted::namespace`] and budget.
+#[derive(Default)]
+pub(crate) struct RecentCounts(Mutex<BTreeMap<(Option<u32>, u64), Recent>>);
+
+#[derive(Clone, Copy)]
+struct Recent {
+    expiring: Expiring,
+    at: Instant,
+    /// The number of all keys then, and of the writes to the expiry index.
+    keys: u64,
+    deadline_writes: u64,
+}
+
+impl RecentCounts {
+    /// Counts the keys that expire, unless a recent count still holds.
+    pub(super) fn count(
+        &self,
+        engine: &Engine,
+        counted: &Counted,
+        budget: u64,
+    ) -> Result<Expiring, EngineError> {
+        let name = (counted.namespace, budget);
+        let deadline_writes = engine.deadline_writes();
+        let recent = self.0.lock().get(&name).copied();
+        if let Some(expiring) = recent.and_then(|it| it.as_of_now(counted.keys, deadline_writes)) {
+            return Ok(expiring);
+        }
+        let expiring = count(engine, counted, budget)?;
+        let mut all = self.0.lock();
+        all.retain(|of, recent| *of != name && recent.at.elapsed() < REUSED_FOR);
+        if counted.keys > FEW_KEYS {
+            let recent =
+                Recent { expiring, at: Instant::now(), keys: counted.keys, deadline_writes };
+            all.insert(name, recent);
+        }
+        Ok(expiring)
+    }
+}
+
+impl Recent {
+    fn as_of_now(&self, keys: u64, deadline_writes: u64) -> Option<Expiring> {
+        let is_unchanged = keys == self.keys && deadline_writes == self.deadline_writes;
+        // An estimate is off by more than 1% anyway.
+        let is_close = !self.expiring.is_exact && keys.abs_diff(self.keys) <= keys / 100;
+        let holds = (is_unchanged || is_close) && self.at.elapsed() < REUSED_FOR;
+        holds.then(|| Expiring { keys: self.expiring.keys.min(keys), ..self.expiring })
+    }
+}
 
 /// Which keys are counted.
 #[derive(Default)]
@@ -66,11 +128,7 @@ impl Tally {
 }
 
 /// Counts by two scans at most, each of `budget` rows.
-pub(super) fn count(
-    engine: &Engine,
-    counted: &Counted,
-    budget: u64,
-) -> Result<Expiring, EngineError> {
+fn count(engine: &Engine, counted: &Counted, budget: u64) -> Result<Expiring, EngineError> {
     let now_ms = clock::now_us() / 1000;
     let (index, checked) = scan_index(engine, counted, budget, now_ms)?;
     let is_current = have_records(engine, &checked)?;

@@ -1,23 +1,25 @@
 //! Running what a connection has received: one batch of pipelined commands, in order.
 //!
 //! ```text
-//! received   SET a   SET b   INCR c   GET a   SET d   PING
-//! run        └───── one proposal ────┘ read   └─ one ─┘ here
-//! replies    +OK     +OK     :1       $1      +OK     +PONG      in one buffer, one write
+//! received   GET a   INCR b   TTL b   MULTI SET c EXEC   PUBLISH d   PING   SELECT 1   GET e
+//! run        read    └──────────────────── one proposal ─────────────────┘   here       read
+//! replies    in this order, in one buffer, in one write to the socket
 //! ```
 //!
-//! Writes are gathered until something that is not a write comes, the batch ends, or enough of them
-//! have come together; then they are *flushed*: proposed together, and their replies appended
-//! ([`writes`]). Everything else flushes first, so that it sees the writes before it and its reply
-//! comes after theirs. Reads are in [`reads`](super::execution::reads); those that have to wait
-//! do so together ([`waiting`]).
+//! From the first write on, commands are *gathered* ([`gathering`]): writes, scripts, transactions,
+//! short reads and messages. When something else comes, the batch ends, or enough have come
+//! together, they are *flushed*: proposed together, and their replies appended
+//! ([`writes`](super::execution::writes)). Whatever is not gathered flushes first, so that it sees
+//! the writes before it and its reply comes after theirs.
 //!
-//! Scripts are gathered like writes. A transaction ([`transaction`]) and a blocking command
-//! ([`blocking`]) run alone.
+//! Reads that follow no write never go near the log ([`reading`]); those that have to wait do so
+//! together ([`waiting`]). WATCH, a watched transaction and a [`blocking`] command run alone.
 //!
 //! While writes are in the log, the connection reads nothing from its socket: the client's own send
 //! buffer is the backpressure.
 
+mod gathering;
+mod reading;
 mod waiting;
 
 use std::mem;
@@ -34,19 +36,14 @@ use super::connection::link::{CloseReason, Link};
 use super::connection::stream::Stream;
 use super::exchange::Exchange;
 use super::execution::gathered::GatheredWrites;
-use super::execution::immediate::{self, Attempt};
-use super::execution::reads::Routed;
-use super::execution::{flush, local, messages, scan, statement, sync, transaction, writes};
-use super::responder::{Outcome, count_slot};
-use super::routing::Access;
+use super::execution::{flush, local, messages, statement, sync, transaction, watch};
 use super::{Context, blocking, feed, tracking};
 use crate::clients::Client;
 use crate::command::Handler;
 use crate::command::declare::keys::keys;
-use crate::command::declare::{Merge, ReadHandler, ReadMode, Role, Scope};
-use crate::session::ReplyMode;
-use crate::session::Session;
-use crate::state::stats::Use;
+use crate::command::declare::{Merge, Role, Scope};
+use crate::evaluate::joined::{is_message, is_short_read};
+use crate::session::{ReplyMode, Session};
 
 /// The most keys that a pipeline reads before they are registered for tracking.
 const UNREGISTERED_KEYS: usize = 1024;
@@ -54,7 +51,7 @@ const UNREGISTERED_KEYS: usize = 1024;
 /// How a command runs that has the connection to itself.
 enum Alone {
     Block(Duration),
-    /// A script without keys, or a write whose leader reports its keys for tracking.
+    /// A write whose leader reports its keys for tracking, or a script that may have to move.
     Statement,
     Watch,
     Exec,
@@ -122,10 +119,7 @@ impl Pipeline {
     async fn flush_pending(&mut self) -> Result<(), CloseReason> {
         self.answer_waiting().await?;
         if !self.writes.is_empty() {
-            let mut writes = self.writes.take();
-            let (mut writer, _) = self.exchange.writer();
-            writes::write_all(&mut writer, &mut writes).await?;
-            self.writes.reuse(writes);
+            self.run_gathered().await?;
         }
         tracking::register(&mut self.exchange.link, &mut self.exchange.session)
     }
@@ -261,12 +255,15 @@ impl Pipeline {
         }
         self.exchange.responder().note_request(command);
         if self.exchange.session.queue.is_some() && Session::is_queueable(command) {
-            // MULTI has flushed what came before.
             let Exchange { context, session, routes, args, .. } = &mut self.exchange;
             let queued = (call, mem::take(args));
-            let outcome = transaction::enqueue(context, session, &mut routes.router, queued);
-            self.exchange.finish(call, outcome);
-            return Ok(());
+            let answer = transaction::enqueue(context, session, &mut routes.router, queued);
+            if self.writes.is_empty() {
+                self.exchange.finish(call, answer.into_outcome());
+                return Ok(());
+            }
+            self.writes.push_answered(call, answer);
+            return self.flush_if_full().await;
         }
         if self.exchange.context.services.feed().is_named(command, &self.exchange.args)
             && command.is(Role::ReadsFeed)
@@ -275,28 +272,59 @@ impl Pipeline {
         }
         let needs_report =
             self.exchange.session.is_tracking() && Box::pin(self.track(call)).await?;
-        let Exchange { session, args, .. } = &self.exchange;
+        let Exchange { context, args, .. } = &self.exchange;
         let alone = match command.handler {
             _ if let Some(timeout) = command.blocks.and_then(|it| (it.timeout)(args)) => {
                 Alone::Block(timeout)
             }
             _ if needs_report => Alone::Statement,
-            Handler::Read(handler, mode) => return self.read(call, (handler, mode)).await,
+            Handler::Read(handler, mode) => {
+                if !self.writes.is_empty() {
+                    if is_short_read(command, args) && self.may_join() {
+                        return self.gather(call).await;
+                    }
+                    // It sees the writes before it.
+                    self.flush_pending().await?;
+                }
+                return self.read(call, (handler, mode)).await;
+            }
             Handler::Evaluated if command.is(Role::Watches) => Alone::Watch,
-            Handler::Evaluated if keys(command.keys, args).next().is_none() => Alone::Statement,
+            // Without keys it may touch any Region, and no request can span them here.
+            Handler::Evaluated
+                if !context.services.may_span() && keys(command.keys, args).next().is_none() =>
+            {
+                Alone::Statement
+            }
             Handler::Write(_) | Handler::WriteAlone(_) | Handler::Evaluated => {
                 match command.scope() {
                     Scope::EveryRegion(merge) => Alone::EveryRegion(merge),
                     _ => return self.gather(call).await,
                 }
             }
-            Handler::Session(_) | Handler::Container => match command {
-                it if it.is(Role::RunsTransaction) && session.queue.is_some() => Alone::Exec,
-                it if it.is(Role::SendsRdb) => Alone::Sync,
-                _ => return self.run_session(call).await,
-            },
+            Handler::Session(_) | Handler::Container => return self.run_local(call).await,
         };
         self.run_alone(call, alone).await
+    }
+
+    /// Runs a command that is declared for the connection, or gathers it.
+    async fn run_local(&mut self, call: Call) -> Result<(), CloseReason> {
+        let command = call.command;
+        let session = &self.exchange.session;
+        if command.is(Role::RunsTransaction) && session.queue.is_some() {
+            if self.may_join() && transaction::may_gather(session) {
+                return Box::pin(self.gather_exec(call)).await;
+            }
+            Box::pin(self.run_alone(call, Alone::Exec)).await
+        } else if command.is(Role::SendsRdb) {
+            Box::pin(self.run_alone(call, Alone::Sync)).await
+        } else if command.is(Role::IgnoresWrites) && !self.is_flushed() && self.may_join() {
+            self.answer_ahead(call).await
+        } else if is_message(command) && self.writes.has_write() && self.may_join() {
+            self.gather(call).await
+        } else {
+            self.flush_pending().await?;
+            self.run_session(call).await
+        }
     }
 
     /// Runs a command once all before it are answered.
@@ -307,7 +335,7 @@ impl Pipeline {
             Alone::Block(timeout) => blocking::block(writer, (call, args), timeout).boxed(),
             Alone::Statement => statement::run_alone(writer, call, args).boxed(),
             Alone::Feed => feed::xread::run(writer, call, args).boxed(),
-            Alone::Watch => transaction::watch(writer, call, args).boxed(),
+            Alone::Watch => watch::watch(writer, call, args).boxed(),
             Alone::Exec => transaction::exec(writer, call, args).boxed(),
             Alone::EveryRegion(merge) => flush::write_every(writer, (call, args), merge).boxed(),
             Alone::Sync => sync::send_rdb(writer.link, writer.session, call, args).boxed(),
@@ -317,9 +345,8 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Runs a command about the connection or the process.
+    /// Runs a command about the connection or the process, once all before it are answered.
     async fn run_session(&mut self, call: Call) -> Result<(), CloseReason> {
-        self.flush_pending().await?;
         let Exchange { link, session, writes, args, .. } = &mut self.exchange;
         let outcome = local::run_session(link, session, &mut writes.written, (call, args)).await?;
         self.exchange.finish(call, outcome);
@@ -351,100 +378,5 @@ impl Pipeline {
             return Ok(false);
         }
         Ok(session.tracker.as_deref().is_some_and(|it| tracking::needs_report(it, command, args)))
-    }
-
-    /// Runs a read and answers it, or lets it wait together with others.
-    async fn read(
-        &mut self,
-        call: Call,
-        mut how: (ReadHandler, ReadMode),
-    ) -> Result<(), CloseReason> {
-        // It sees the writes before it.
-        if !self.writes.is_empty() {
-            self.flush_pending().await?;
-        }
-        if how.1 == ReadMode::Blocking
-            && call.command.is(Role::ScansSlots)
-            && scan::is_divided(&self.exchange.context)
-        {
-            self.answer_waiting().await?;
-            let outcome = Box::pin(scan::scan(self.exchange.reader(call, how))).await?;
-            self.exchange.finish(call, outcome);
-            return Ok(());
-        }
-        let route = if how.1 == ReadMode::Blocking || !self.waiting.is_empty() {
-            self.exchange.reader(call, how).route()
-        } else {
-            let exchange = &mut self.exchange;
-            let mut attempt = immediate::read_immediately(exchange.reader(call, how));
-            if matches!(attempt, Attempt::Missed) {
-                let user = exchange.session.shared_user();
-                let loading =
-                    immediate::read_after_load(exchange.reader(call, how), user.as_deref());
-                attempt = Box::pin(loading).await?;
-            }
-            match attempt {
-                Attempt::Ran(result) => {
-                    exchange.finish(call, Outcome::Reply(result));
-                    exchange.reads.take_turns().await;
-                    return Ok(());
-                }
-                Attempt::Routed(route) => route,
-                Attempt::TooLarge | Attempt::Missed => {
-                    how.1 = ReadMode::Blocking;
-                    self.exchange.reader(call, how).route()
-                }
-            }
-        };
-        // Counted here, so that a retry does not count again.
-        if let Ok(Routed::One(part)) = &route {
-            count_slot(&mut self.exchange.link, call, part.slot, Use::Read);
-        }
-        match route {
-            Ok(Routed::One(part)) if waiting::may_wait(&self.exchange.session, how.1, &part) => {
-                self.waiting.push(call, how, mem::take(&mut self.exchange.args), part);
-                if self.waiting.is_full(&self.exchange.context.limits) {
-                    self.answer_waiting().await?;
-                }
-                Ok(())
-            }
-            route => {
-                self.answer_waiting().await?;
-                let outcome = self.exchange.reader(call, how).run(Some(route)).await?;
-                self.exchange.finish(call, outcome);
-                self.exchange.reads.take_turns().await;
-                Ok(())
-            }
-        }
-    }
-
-    /// Adds a write to those that wait. If as many wait as may, they are proposed.
-    async fn gather(&mut self, call: Call) -> Result<(), CloseReason> {
-        let Exchange { context, session, args, writes: state, .. } = &mut self.exchange;
-        let args = mem::take(args);
-        if self.writes.is_empty() {
-            state.first_write.keep(&args);
-        } else {
-            state.first_write.more_commands += 1;
-        }
-        let namespace = context.keyspace(session);
-        let is_gathered = match statement::statement(context, session, call, namespace, args) {
-            Ok(statement) => {
-                self.writes.push(call, Access::of(session), statement);
-                Ok(())
-            }
-            Err(error) => Err(error),
-        };
-        // With CLIENT REPLY it is decided command by command whether a reply is sent.
-        if is_gathered.is_err()
-            || session.replies != ReplyMode::On
-            || self.writes.is_full(&context.limits)
-        {
-            self.flush_pending().await?;
-        }
-        if let Err(error) = is_gathered {
-            self.exchange.finish(call, Outcome::Reply(Err(error)));
-        }
-        Ok(())
     }
 }

@@ -12,7 +12,7 @@ use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read};
 use neokv_raftstore::Status;
 
 use super::Context;
-use super::expiring::{self, Counted};
+use super::expiring::Counted;
 use super::routing::scope;
 use crate::access::schema::OPEN_NAMESPACE;
 use crate::clients::pubsub::ChannelKind;
@@ -42,7 +42,8 @@ pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
     let group = |stored| namespace.is_none_or(|it| it == stored).then_some(namespace);
     let found = keys(&context.engine, &slots, group).unwrap_or_default();
     let counted = found.into_values().next().unwrap_or_default();
-    let expiring = expiring::count(&context.engine, &counted, METRICS_ROWS).unwrap_or_default();
+    let expiring =
+        context.expiring.count(&context.engine, &counted, METRICS_ROWS).unwrap_or_default();
     let expires = ExpiryFacts { count: expiring.keys, exact: expiring.is_exact };
     Facts { expires, keys: counted.keys, ..facts }
 }
@@ -53,7 +54,7 @@ pub(crate) fn facts_without_keys(context: &Context, namespace: Option<u32>) -> F
     Facts {
         uptime_seconds: context.started.elapsed().as_secs(),
         time_usec: clock::now_us(),
-        memory: Memory::now(),
+        memory: Memory::recent(),
         cpu: Cpu::now(),
         disk: context.disk.state(engine.disk_bytes),
         server: server(context, namespace),
@@ -128,7 +129,7 @@ fn count_databases(
     let found = keys(engine, &scope::counted_slots(context), group)?;
     let larger = found.values().filter(|it| it.keys > METRICS_ROWS).count().max(1);
     let described = found.values().map(|counted| {
-        let expiring = expiring::count(engine, counted, INFO_ROWS / larger as u64);
+        let expiring = context.expiring.count(engine, counted, INFO_ROWS / larger as u64);
         let index = databases.index(counted.namespace.unwrap_or(owner));
         (index, (counted.keys, expiring.unwrap_or_default()))
     });
@@ -200,16 +201,24 @@ fn keys(
     slots: &SlotSet,
     group: impl Fn(u32) -> Option<Option<u32>>,
 ) -> Result<BTreeMap<Option<u32>, Counted>, EngineError> {
-    let mut rows = engine.cursor(Family::SlotStats, KeyRange::all(), Direction::Forward)?;
     let mut found = BTreeMap::new();
-    while let Some((row, value)) = rows.next()? {
-        let Ok((slot, stored)) = key::decode_slot_stats(row) else { continue };
-        let Some(namespace) = group(stored).filter(|_| slots.contains(slot)) else { continue };
+    let mut add = |stored: u32, run: SlotRange, keys: u64| {
+        let Some(namespace) = group(stored) else { return };
         let counted = found.entry(namespace).or_insert(Counted { namespace, ..Counted::default() });
         // Corrupt counts may be any number.
-        counted.keys =
-            counted.keys.saturating_add(SlotStats::decode(value).map_or(0, |it| it.keys));
-        counted.slots.insert(SlotRange { start: slot, end: slot.saturating_add(1) });
+        counted.keys = counted.keys.saturating_add(keys);
+        counted.slots.insert(run);
+    };
+    if engine.visit_key_counts(slots.ranges(), |stored| group(stored).is_some(), &mut add) {
+        return Ok(found);
+    }
+    let mut rows = engine.cursor(Family::SlotStats, KeyRange::all(), Direction::Forward)?;
+    while let Some((row, value)) = rows.next()? {
+        let Ok((slot, stored)) = key::decode_slot_stats(row) else { continue };
+        if slots.contains(slot) {
+            let keys = SlotStats::decode(value).map_or(0, |it| it.keys);
+            add(stored, SlotRange { start: slot, end: slot.saturating_add(1) }, keys);
+        }
     }
     Ok(found)
 }

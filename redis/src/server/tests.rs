@@ -18,6 +18,7 @@ mod one_server;
 mod operators;
 mod overlap;
 mod overload;
+mod pipelines;
 mod pubsub;
 mod ranks;
 mod relays;

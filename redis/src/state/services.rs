@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use neokv_commands::command::Handler;
 use neokv_commands::command::declare::Role;
 use neokv_commands::command::import::{Inner, inner_commands};
 use neokv_raftstore::ActiveLevel;
@@ -137,8 +138,12 @@ impl Services {
     /// Whether the leader may send messages for these writes that their client must wait for.
     #[inline]
     pub(crate) fn may_publish(&self, commands: &[LogCommand]) -> bool {
+        let is_read = |request: &LogCommand| {
+            matches!(request, LogCommand::Client { command, .. }
+                if matches!(command.handler, Handler::Read(..)))
+        };
         self.peers.is_one_server()
-            && (self.notifies() || commands.iter().any(LogCommand::needs_evaluation))
+            && (self.notifies() || commands.iter().any(|it| it.needs_evaluation() && !is_read(it)))
     }
 
     /// The database of a namespace that the argument of SELECT names.

@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use neokv_commands::command::{Command, Handler};
 use neokv_encoding::slot::SLOTS;
 use neokv_engine::histogram::Histogram;
 use parking_lot::Mutex;
@@ -79,6 +80,14 @@ pub enum Use {
     Read,
     /// It may change a key.
     Write,
+}
+
+impl Use {
+    /// What this command does with its keys.
+    #[inline]
+    pub(crate) fn of(command: &Command) -> Use {
+        if matches!(command.handler, Handler::Read(..)) { Use::Read } else { Use::Write }
+    }
 }
 
 /// The counters of one command.

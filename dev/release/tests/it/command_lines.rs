@@ -27,9 +27,10 @@ const BEFORE_COMMAND: [&str; 8] = ["$", ">", "{", "*", "do", "then", "sudo", "ex
 const EXEMPT: &[&str] = &[
     // Flags of other programs.
     "-- ARGUMENTS",
-    "--against PATH",
     "--only TEST,...",
     "--programs DIR",
+    "--regions",
+    "--regions 16",
     "--rounds N",
     "--rtt",
     "--scale X",

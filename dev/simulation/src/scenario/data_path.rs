@@ -48,6 +48,7 @@ pub enum Workload {
     Deposed,
     Feed,
     Search,
+    Pipelines,
     /// [`Workload::Append`] without hash tags.
     Untagged,
 }
@@ -96,7 +97,10 @@ impl DataPath {
         let others = self.workloads.iter().filter(|it| **it != Workload::Feed);
         self.spans
             || others.count() > 1
-            || matches!(self.workloads[..], [Workload::Feed | Workload::Search])
+            || matches!(
+                self.workloads[..],
+                [Workload::Feed | Workload::Search | Workload::Pipelines]
+            )
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::{Checked, numbers, violation};
 use crate::async_client::Connection;
-use crate::scenario::{Scenario, pick};
+use crate::scenario::{Scenario, Workload, pick};
 use crate::session::{Call, Request, Session, classify, moved_to};
 use crate::{clock, pace};
 
@@ -63,6 +63,8 @@ struct Cache {
     entries: BTreeMap<String, Entry>,
     dropped: Vec<Entry>,
     moved_to: Option<usize>,
+    /// Whether its pipelines have a write before their reads, which those must not join.
+    writes_first: bool,
 }
 
 async fn read(scenario: &Scenario) -> Vec<Entry> {
@@ -74,7 +76,8 @@ async fn read(scenario: &Scenario) -> Vec<Entry> {
         let host = next.take().unwrap_or(session.rng.usize(scenario.stores()));
         let Some(connection) = session.connect(host).await else { continue };
         let (entries, dropped, moved_to) = Default::default();
-        let mut cache = Cache { connection, host, entries, dropped, moved_to };
+        let writes_first = scenario.data_path.workloads.contains(&Workload::Pipelines);
+        let mut cache = Cache { connection, host, entries, dropped, moved_to, writes_first };
         // What is cached stays after a redirection, so the former leader must invalidate it.
         while pace::next_turn(300).await
             && let Ok(Some(())) = timeout(Duration::from_secs(2), cache.turn(&mut session)).await
@@ -93,6 +96,9 @@ impl Cache {
         keys.retain(|key| !self.entries.contains_key(key));
         let called = clock::now_ms();
         self.connection.queue(&["PING"]);
+        if self.writes_first {
+            self.connection.queue(&["INCR", &format!("{TAG}turns")]);
+        }
         for key in &keys {
             match session.rng.u8(..4) {
                 0 => self.connection.queue(&[
@@ -107,6 +113,9 @@ impl Cache {
         self.connection.flush().await.ok()?;
         self.receive().await?;
         self.entries.values_mut().for_each(|entry| entry.held_until = called);
+        if self.writes_first {
+            self.receive().await?;
+        }
         for key in keys {
             let (request, reply) =
                 (Request::plain(format!("GET {key}")), classify(self.receive().await?));

@@ -11,6 +11,7 @@
 //! | [`cache`] | a client's cache is invalidated in time |
 //! | [`flush`] | FLUSHDB removes what was written before it, and nothing else; KEYS sees one instant |
 //! | [`feed`] | the change feed has every acknowledged write once, and replays to the keyspace |
+//! | [`pipelines`] | the commands of a mixed pipeline take effect in the order sent |
 //! | [`search`] | a search on any store sees every acknowledged write |
 
 mod append;
@@ -20,6 +21,7 @@ mod feed;
 mod flush;
 mod leases;
 mod model;
+mod pipelines;
 mod queues;
 mod search;
 mod transfers;
@@ -82,6 +84,7 @@ async fn run_one(workload: Workload, scenario: &Scenario) -> Checked {
         Workload::Flush => flush::run(scenario).await,
         Workload::Feed => feed::run(scenario).await,
         Workload::Search => search::run(scenario).await,
+        Workload::Pipelines => pipelines::run(scenario).await,
         Workload::Deposed => deposed::run(scenario).await,
     }
 }

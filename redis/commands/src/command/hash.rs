@@ -112,7 +112,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Hash;
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
         tips: &["nondeterministic_output_order"];
-    "hrandfield", -2, Read(hrandfield, Blocking), [ReadOnly], "6.2.0",
+    "hrandfield", -2, Read(hrandfield, Budgeted), [ReadOnly], "6.2.0",
         "O(log N) per field returned from a hash of N fields",
         "Return random fields of a hash; a negative count allows duplicates.",
         keys: &[one(&[Ro, Access])],
@@ -120,9 +120,10 @@ pub(crate) const COMMANDS: &[Command] = commands! { Hash;
             KEY, block("options", &[integer("count"), token("WITHVALUES").optional()]).optional()
         ],
         tips: &["nondeterministic_output"];
-    "hscan", -3, Read(hscan, Blocking), [ReadOnly], "2.8.0", page::SCAN_COST,
+    "hscan", -3, Read(hscan, Budgeted), [ReadOnly], "2.8.0", page::SCAN_COST,
         "Return the next page of a hash's field-value pairs, starting at a cursor.",
         keys: &[one(&[Ro, Access])],
+        roles: &[IssuesCursors],
         arguments: &page::arguments_with(token("NOVALUES").optional().since("7.4.0")),
         history: &[("7.4.0", "Can leave out the values.")],
         tips: &["nondeterministic_output"];

@@ -52,7 +52,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
 
 /// DBSIZE of one Region.
 pub fn dbsize(view: &View<'_>, _: &Args) -> CommandResult {
-    Ok(Reply::count(view.key_count()?))
+    view.keys_in_memory(view.slots()).map_or_else(|| view.key_count(), Ok).map(Reply::count)
 }
 
 /// DBSIZE of several Regions. Each number is at most the largest integer, and so is their sum.

@@ -86,16 +86,17 @@ pub(crate) const COMMANDS: &[Command] = commands! { Set;
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
         tips: &["nondeterministic_output_order"];
-    "srandmember", -2, Read(srandmember, Blocking), [ReadOnly], "1.0.0",
+    "srandmember", -2, Read(srandmember, Budgeted), [ReadOnly], "1.0.0",
         "O(log N) per member returned from a set of N members",
         "Return random members of a set without removing them; a negative count allows duplicates.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("count").optional().since("2.6.0")],
         history: &[("2.6.0", "Takes a `count`.")],
         tips: &["nondeterministic_output"];
-    "sscan", -3, Read(sscan, Blocking), [ReadOnly], "2.8.0", page::SCAN_COST,
+    "sscan", -3, Read(sscan, Budgeted), [ReadOnly], "2.8.0", page::SCAN_COST,
         "Return the next page of a set's members, starting at a cursor.",
         keys: &[one(&[Ro, Access])],
+        roles: &[IssuesCursors],
         arguments: page::SCAN_ARGUMENTS,
         tips: &["nondeterministic_output"];
 };

@@ -183,7 +183,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("min"), string("max")],
         reads: Some(|it| it.any());
-    "zrandmember", -2, Read(random::zrandmember, Blocking), [ReadOnly], "6.2.0",
+    "zrandmember", -2, Read(random::zrandmember, Budgeted), [ReadOnly], "6.2.0",
         "O(M*log(N)) for M members drawn from a sorted set of N",
         "Draw random members from a sorted set; a negative count allows repeats.",
         keys: &[one(&[Ro, Access])],
@@ -191,9 +191,10 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
             KEY, block("options", &[integer("count"), token("WITHSCORES").optional()]).optional()
         ],
         tips: &["nondeterministic_output"];
-    "zscan", -3, Read(read::zscan, Blocking), [ReadOnly], "2.8.0", page::SCAN_COST,
+    "zscan", -3, Read(read::zscan, Budgeted), [ReadOnly], "2.8.0", page::SCAN_COST,
         "Return the next page of a sorted set's member-score pairs, starting at a cursor.",
         keys: &[one(&[Ro, Access])],
+        roles: &[IssuesCursors],
         arguments: &page::arguments_with(token("NOSCORES").optional().since("8.0.0")),
         history: &[("8.0.0", "Can leave out the scores, as in Valkey.")],
         tips: &["nondeterministic_output"];

@@ -18,6 +18,13 @@ impl Lookups {
         counter.store(counter.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
+    /// Adds those of another read.
+    pub(crate) fn add(&self, other: &Lookups) {
+        let [hits, misses] = other.counts();
+        self.hits.fetch_add(hits, Ordering::Relaxed);
+        self.misses.fetch_add(misses, Ordering::Relaxed);
+    }
+
     /// The hits and the misses.
     #[inline]
     pub fn counts(&self) -> [u64; 2] {

@@ -77,8 +77,11 @@ pub fn pick(
     random: &mut SplitMix64,
 ) -> Result<Vec<Element>, CommandError> {
     if count < 0 {
+        // Each draw is work, however few rows there are.
+        view.expect_rows(count.unsigned_abs())?;
         pick_repeated(view, from, count.unsigned_abs(), random)
     } else {
+        view.expect_rows(count.unsigned_abs().min(from.size()))?;
         pick_distinct(view, from, count.unsigned_abs(), random)
     }
 }

@@ -333,7 +333,12 @@ impl<'a> View<'a> {
         self.count_by_slot(|_, _| {})
     }
 
-    /// The same. It also calls `visit` with each slot that has keys, and their number.
+    /// The same for some slots, if the engine has the number in memory. It may be of a later state.
+    pub(crate) fn keys_in_memory(&self, slots: SlotRange) -> Option<u64> {
+        self.source.read.latest_key_count(self.source.namespace, slots)
+    }
+
+    /// Like [`View::key_count`]. It calls `visit` with each slot that has keys, and their number.
     pub(crate) fn count_by_slot(
         &self,
         mut visit: impl FnMut(u16, u64),

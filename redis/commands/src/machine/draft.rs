@@ -4,6 +4,7 @@
 //! Each of these gets the time, version and seed that apply will give it, so apply repeats exactly
 //! what the evaluation did. [`neokv_raftstore::Evaluator`] describes the protocol.
 
+mod budgeted;
 mod spanning;
 
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use neokv_encoding::hlc;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::PackLimit;
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::{ForeignRows, Overlay, Savepoint, Unapplied};
+use neokv_engine::{ForeignRows, Overlay, Read, Savepoint, Unapplied};
 use neokv_raftstore::{EvaluationContext, Projection, SplitMix64};
 use neokv_resp::Reply;
 
@@ -187,18 +188,24 @@ impl<'e> Draft<'e> {
 
     /// The keyspace as the commands so far have left it.
     pub fn view(&self, namespace: u32) -> View<'_> {
-        self.seeded_view(namespace, self.head.stamp.seed)
+        self.view_of(&self.scratch.overlay, namespace, self.head.stamp.seed, self.left() / 2)
     }
 
-    fn seeded_view(&self, namespace: u32, seed: u64) -> View<'_> {
+    fn view_of<'v>(
+        &'v self,
+        read: &'v dyn Read,
+        namespace: u32,
+        seed: u64,
+        max_reply_bytes: u64,
+    ) -> View<'v> {
         View::new(ViewSource {
-            read: &self.scratch.overlay,
+            read,
             now_ms: self.now_ms(),
             namespace,
             slots: self.slots,
             seed,
             cursors: Some(self.cursors),
-            max_reply_bytes: self.left() / 2,
+            max_reply_bytes,
         })
         .at_level(self.head.level)
         .noting(&self.expired)
@@ -286,7 +293,8 @@ impl<'e> Draft<'e> {
             Handler::Write(handler) => handler,
             Handler::Read(handler, _) => {
                 let seed = self.seed();
-                let view = self.seeded_view(*namespace, seed).counting(&self.lookups);
+                let view = self.view_of(&self.scratch.overlay, *namespace, seed, self.left() / 2);
+                let view = view.counting(&self.lookups);
                 return handler(&self.rank_demand.map_or(view, |it| view.reporting(it)), args);
             }
             _ => {

@@ -9,14 +9,23 @@ use neokv_raftstore::ApplyContext;
 use super::decoded::{Decoded, Item};
 use crate::command::table;
 
-/// Fetches the records of the keys of an entry, all at once.
+/// How many records are fetched together. Of many more, the first would have left the processor's
+/// cache again by the time that their commands run.
+const WINDOW: usize = 512;
+
+/// Fetches the records of the commands from index `first` on, as far as a window goes. Returns the
+/// index of the first command after it.
 ///
 /// Not the parts of collections: a field or an element may be long, and many of them together would
 /// take memory in proportion to values that no command of the entry carries.
-pub(super) fn fetch_records(cx: &ApplyContext<'_>, entry: &Decoded) {
+pub(super) fn fetch_records(cx: &ApplyContext<'_>, entry: &Decoded, first: usize) -> usize {
     let mut rows = RowKeys::default();
-    rows.reserve(entry.commands.len());
-    for item in &entry.commands {
+    rows.reserve(entry.commands.len().min(WINDOW));
+    let mut next = first;
+    while rows.len() < WINDOW
+        && let Some(item) = entry.commands.get(next)
+    {
+        next += 1;
         match item {
             Item::Client { namespace, found: Some(command), words } => {
                 command.records(*namespace, entry.args(words), &mut rows);
@@ -38,4 +47,5 @@ pub(super) fn fetch_records(cx: &ApplyContext<'_>, entry: &Decoded) {
         let counts: Vec<_> = prefixes.map(|(slot, it)| key::slot_stats(slot, it)).collect();
         cx.batch.fetch(Family::SlotStats, &counts);
     }
+    next
 }

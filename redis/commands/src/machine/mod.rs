@@ -35,7 +35,8 @@
 //!   clock is the one that the leader started from, and otherwise not at all.
 //! * **Misrouted commands** have no effect: those with a key whose slot the Region does not own as
 //!   of this entry, and those for the whole Region if its range has changed since they were
-//!   proposed. The server routes them again.
+//!   proposed. From level 9 on that holds for all commands of such an entry, so that none
+//!   overtakes an earlier one of its client. The server routes them again.
 //! * **A command that meets a lock** counts as misrouted, and ends the entry, so that the next
 //!   commands of its client do not overtake it.
 //! * **A failing command** leaves nothing behind: its writes are undone, and the error is its
@@ -294,12 +295,15 @@ impl EntryContext {
         let (mut position, mut spent) = (0u64, 0u64);
         let mut limit = entry_bytes;
         cx.batch.start_meter();
-        fetch::fetch_records(cx, entry);
-        for command in commands {
+        let mut fetched = 0;
+        for (index, command) in commands.iter().enumerate() {
             // The first command is always carried out, so that every entry makes progress.
             let written = u64::try_from(cx.batch.metered()).unwrap_or(u64::MAX);
             if position > 0 && written.saturating_add(spent) >= limit {
                 break;
+            }
+            if index == fetched {
+                fetched = fetch::fetch_records(cx, entry, index);
             }
             let effect = match command {
                 Item::Client { namespace, found, words } => {
@@ -327,6 +331,18 @@ impl EntryContext {
             outcomes.push(effect.outcome);
         }
         Ok(outcomes)
+    }
+
+    /// Whether the Region may carry out a command.
+    fn belongs_here(&self, cx: &ApplyContext<'_>, command: &Command, args: &[Bytes]) -> bool {
+        match command.scope() {
+            // After a split, the keys that stayed would be written before those that left.
+            _ if self.level >= level::WHOLE_EPOCHS && !cx.is_as_routed() => false,
+            Scope::Keys if cx.descriptor.slots == SlotRange::ALL => cx.owns(0),
+            Scope::Keys => keys(command.keys, args).all(|key| cx.owns(slot_of(key))),
+            // It is about the whole Region, whose range must be the one that the server saw.
+            _ => cx.is_as_routed(),
+        }
     }
 
     /// Runs a command that is not a client's.
@@ -414,7 +430,7 @@ impl EntryContext {
         self.check(command, alone)?;
         // Compared with the descriptor as of this entry, before any effect: the Region may have
         // been split since the entry was proposed.
-        if !belongs_here(cx, command, args) {
+        if !self.belongs_here(cx, command, args) {
             return Ok(CommandEffect { outcome: Outcome::Misrouted, undone_bytes: 0 });
         }
         if command.is_alone() {
@@ -448,16 +464,6 @@ fn positions(item: &Item) -> u64 {
         }
         Item::Client { found: Some(command), words, .. } => command.positions(words.len()),
         _ => 1,
-    }
-}
-
-/// Whether the Region may carry out the command. A command about keys: it owns all of them. A
-/// command about the whole Region: its range is still the one that the server saw.
-fn belongs_here(cx: &ApplyContext<'_>, command: &Command, args: &[Bytes]) -> bool {
-    match command.scope() {
-        Scope::Keys if cx.descriptor.slots == SlotRange::ALL => cx.owns(0),
-        Scope::Keys => keys(command.keys, args).all(|key| cx.owns(slot_of(key))),
-        _ => cx.is_as_routed(),
     }
 }
 

@@ -17,7 +17,7 @@ use neokv_engine::{Batch, Cursor, Direction, EngineError, KeyRange, Read, Slice}
 use neokv_raftstore::{ApplyError, Outcome};
 use neokv_resp::Reply;
 
-use super::{Call, CommandEffect, EntryContext, Target, belongs_here, fault, write_command};
+use super::{Call, CommandEffect, EntryContext, Target, fault, write_command};
 use crate::command::{Command, Handler};
 use crate::error::CommandError;
 use crate::keyspace::WriteBatch;
@@ -93,7 +93,7 @@ impl EntryContext {
         for (position, statement) in (position..).zip(&transaction.statements) {
             let (command, handler) = write_command(&statement.args)?;
             self.check(command, false)?;
-            if !belongs_here(cx, command, &statement.args) {
+            if !self.belongs_here(cx, command, &statement.args) {
                 return Ok(CommandEffect { outcome: Outcome::Misrouted, undone_bytes: 0 });
             }
             let proto::Statement { namespace, args } = statement;

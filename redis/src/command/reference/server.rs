@@ -109,8 +109,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "slowlog",
         "Records the default namespace's commands on this node, at most 16,384. The time of a \
          write includes its wait for the Raft log (fsync and replication); time spent blocked or \
-         paused does not count. Pipelined writes that are proposed together, and the commands of a \
-         transaction, share one entry that shows the first of them. A script's calls have the \
+         paused does not count. Pipelined commands that share a commit, and the commands of a \
+         transaction, share one entry that shows the first write. A script's calls have the \
          address `lua` and no name. A blocked command gets its entry when it is answered, which \
          may be before the write that served it.",
     ),

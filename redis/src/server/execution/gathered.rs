@@ -1,26 +1,28 @@
-//! The writes that a connection gathers and then proposes together, and their replies.
+//! The commands that a connection gathers and then proposes together, and their replies.
+//!
+//! They are writes, and what has [joined](crate::evaluate::joined) them. Some only take a place
+//! among the replies, such as a command that is queued in a transaction.
+
+mod spanning;
 
 use std::cell::OnceCell;
 use std::mem;
 
 use bytes::Bytes;
-use neokv_encoding::slot::SlotRange;
 use neokv_raftstore::Attachments;
 use neokv_resp::Reply;
 
-use super::state::Writer;
+use super::exec::Exec;
+use super::order::RoundLimit;
 use crate::command::acl::check::ScriptUser;
-use crate::command::declare::Role;
-use crate::evaluate::groups::Requests;
+use crate::evaluate::joined::{is_joined, only_joins};
 use crate::keyspace::reply_limit::reply_bytes;
-use crate::machine::{LogCommand, Statement};
+use crate::machine::{LogCommand, Statement, Transaction};
 use crate::peers::rpc::Requester;
 use crate::server::admission::dispatch::Call;
-use crate::server::connection::link::CloseReason;
 use crate::server::leader::proposal::Proposal;
 use crate::server::responder::Outcome;
-use crate::server::routing::{Access, NoRoute};
-use crate::server::spanning::coordinator::{self, Group};
+use crate::server::routing::Access;
 use crate::server::{Context, ServerLimits};
 use crate::session::Session;
 
@@ -29,6 +31,7 @@ use crate::session::Session;
 pub struct GatheredWrites {
     in_order: WritesInOrder,
     bytes: usize,
+    has_write: bool,
 }
 
 /// Writes that are proposed together, in the order in which the client sent them.
@@ -49,10 +52,15 @@ pub struct WritesInOrder {
     pub(super) moves_left: u8,
     /// Copies of the requests on their way that may turn out to need other Regions, by place.
     pub(super) kept: Vec<(usize, LogCommand)>,
-    /// Whether the next round runs the first open commands as a spanning group, wherever they go.
-    pub(super) is_scattered: bool,
-    /// Whether its commands no longer form such groups.
+    /// Whether its commands no longer form spanning groups.
     pub(super) runs_alone: bool,
+    /// Whether reads may join its writes.
+    pub(crate) takes_joined: bool,
+    /// Whether a read or a message has joined them.
+    has_joined: bool,
+    /// Whether it has had a round.
+    pub(super) has_begun: bool,
+    pub(super) limit: RoundLimit,
 }
 
 /// One write.
@@ -67,12 +75,16 @@ pub struct Write {
     pub slots: Vec<u16>,
     /// Its reply, once there is one.
     pub answer: Option<WriteAnswer>,
+    /// Of a request that has only joined writes: it runs without them if they are refused.
+    pub(super) copy: Option<Box<LogCommand>>,
+    /// Of an EXEC: how its reply is put together.
+    pub(super) exec: Option<Box<Exec>>,
 }
 
 impl Write {
     /// A write that is not routed yet.
     pub fn new(call: Call, access: Access) -> Write {
-        Write { call, access, slot: 0, slots: Vec::new(), answer: None }
+        Write { call, access, slot: 0, slots: Vec::new(), answer: None, copy: None, exec: None }
     }
 }
 
@@ -82,21 +94,26 @@ pub enum WriteAnswer {
     Called(Reply),
     /// It was not served here.
     Rejected(Reply),
+    /// It waits in a transaction.
+    Queued,
 }
 
 impl WriteAnswer {
     #[inline]
-    pub(super) fn into_outcome(self) -> Outcome {
+    pub(crate) fn into_outcome(self) -> Outcome {
         match self {
             WriteAnswer::Called(reply) => Outcome::Written(reply),
             WriteAnswer::Rejected(reply) => Outcome::Rejected(reply),
+            WriteAnswer::Queued => Outcome::Queued,
         }
     }
 
     /// About how many bytes of memory it takes.
     fn bytes(&self) -> u64 {
-        let (WriteAnswer::Called(reply) | WriteAnswer::Rejected(reply)) = self;
-        reply_bytes(reply)
+        match self {
+            WriteAnswer::Called(reply) | WriteAnswer::Rejected(reply) => reply_bytes(reply),
+            WriteAnswer::Queued => 0,
+        }
     }
 }
 
@@ -112,31 +129,72 @@ impl GatheredWrites {
             || self.in_order.writes.len() >= limits.pipeline_commands
     }
 
-    /// Adds a write.
+    /// Whether one of them is more than a read, a message or a known reply.
+    pub(crate) fn has_write(&self) -> bool {
+        self.has_write
+    }
+
+    /// Adds a command.
+    #[inline]
     pub fn push(&mut self, call: Call, access: Access, statement: Statement) {
         let Statement { namespace, command, args } = statement;
         self.bytes += args.iter().map(Bytes::len).sum::<usize>();
-        let WritesInOrder { writes, open, .. } = &mut self.in_order;
-        let command = LogCommand::Client { namespace, command, args };
-        open.push((writes.len(), command));
-        writes.push(Write::new(call, access));
+        let request = LogCommand::Client { namespace, command, args };
+        let mut write = Write::new(call, access);
+        if is_joined(&request) {
+            write.copy = Some(Box::new(request.clone()));
+            self.in_order.has_joined = true;
+        } else {
+            self.has_write = true;
+        }
+        self.in_order.open.push((self.in_order.writes.len(), request));
+        self.in_order.writes.push(write);
+    }
+
+    /// Adds the EXEC of a transaction.
+    pub(crate) fn push_exec(
+        &mut self,
+        call: Call,
+        access: Access,
+        transaction: Transaction,
+        exec: Exec,
+    ) {
+        let mut write = Write { exec: Some(Box::new(exec)), ..Write::new(call, access) };
+        self.has_write = true;
+        if transaction.statements.is_empty() {
+            // All its commands have failed already.
+            write.answer = Some(WriteAnswer::Called(Reply::Array(Vec::new())));
+            self.in_order.held += write.answer.as_ref().map_or(0, WriteAnswer::bytes);
+        } else {
+            let request = LogCommand::Transaction(Box::new(transaction));
+            self.bytes += request.weight();
+            self.in_order.has_joined |= only_joins(&request);
+            self.in_order.open.push((self.in_order.writes.len(), request));
+        }
+        self.in_order.writes.push(write);
+    }
+
+    /// Adds a command that has run, and whose reply waits for those before it.
+    pub(crate) fn push_answered(&mut self, call: Call, answer: WriteAnswer) {
+        let place = self.in_order.writes.len();
+        self.bytes += usize::try_from(answer.bytes()).unwrap_or(usize::MAX / 2);
+        self.in_order.writes.push(Write::new(call, Access::default()));
+        self.in_order.answer(place, answer);
     }
 
     /// Takes all out.
     pub fn take(&mut self) -> WritesInOrder {
         self.bytes = 0;
+        self.has_write = false;
         mem::take(&mut self.in_order)
     }
 
     /// Takes finished writes back, so that the next ones use their memory.
-    pub fn reuse(&mut self, mut writes: WritesInOrder) {
-        writes.writes.clear();
-        writes.open.clear();
-        writes.kept.clear();
-        writes.next = 0;
-        writes.held = 0;
-        (writes.is_scattered, writes.runs_alone) = (false, false);
-        self.in_order = writes;
+    pub fn reuse(&mut self, finished: WritesInOrder) {
+        let WritesInOrder { mut writes, mut open, .. } = finished;
+        writes.clear();
+        open.clear();
+        self.in_order = WritesInOrder { writes, open, ..WritesInOrder::default() };
     }
 }
 
@@ -165,8 +223,58 @@ impl WritesInOrder {
     }
 
     /// The commands that have neither taken effect nor been refused.
-    pub(crate) fn open(&self) -> impl Iterator<Item = &LogCommand> {
+    pub(crate) fn open(&self) -> impl ExactSizeIterator<Item = &LogCommand> {
         self.open.iter().map(|(_, command)| command)
+    }
+
+    /// Whether the next thing to do is a round. A read or message that an earlier round has left at
+    /// the front goes no faster with the writes after it, and might come back again.
+    #[inline]
+    pub(super) fn needs_round(&self) -> bool {
+        self.open().next().is_some_and(|first| !(self.has_begun && is_joined(first)))
+    }
+
+    /// Whether every reply has been taken.
+    #[inline]
+    pub(crate) fn is_answered(&self) -> bool {
+        self.next == self.writes.len()
+    }
+
+    /// Takes out the reads and messages whose turn it is. The caller runs and answers them.
+    pub(crate) fn take_leading(&mut self) -> Vec<(Call, Vec<Bytes>)> {
+        let in_turn = self.open.iter().zip(self.next..);
+        let leading = in_turn.take_while(|((place, it), turn)| place == turn && is_joined(it));
+        let count = leading.count();
+        self.next += count;
+        let calls = self.open.drain(..count).filter_map(|(place, request)| match request {
+            LogCommand::Client { args, .. } => Some((self.writes.get(place)?.call, args)),
+            _ => None,
+        });
+        calls.collect()
+    }
+
+    /// Keeps a copy of a transaction while it joins writes, and drops it when it no longer does.
+    pub(super) fn keep_copy(&mut self, place: usize, request: Option<&LogCommand>) {
+        if let Some(write) = self.writes.get_mut(place) {
+            write.copy = request.cloned().map(Box::new);
+        }
+    }
+
+    /// Opens a request again if it had only joined writes. False if it is a write.
+    pub(super) fn reopen_joined(&mut self, place: usize) -> bool {
+        let Some(copy) = self.writes.get(place).and_then(|it| it.copy.clone()) else {
+            return false;
+        };
+        self.open.push((place, *copy));
+        true
+    }
+
+    /// Notes how many of the commands of a round have been answered.
+    #[inline]
+    pub(super) fn note_round(&mut self, carried: usize, answered: usize) {
+        if self.has_joined {
+            self.limit.note(carried, answered);
+        }
     }
 
     /// Opens a request again that has turned out to need another Region, or else refuses it.
@@ -188,85 +296,18 @@ impl WritesInOrder {
         self.open.push(self.kept.swap_remove(kept));
     }
 
-    /// Runs the first open commands as a spanning group. False if the first must be tried again.
-    pub(super) async fn run_spanning(
-        &mut self,
-        writer: &mut Writer<'_>,
-        count: usize,
-    ) -> Result<bool, CloseReason> {
-        let (mut group, session) = (self.group(writer, count)?, &*writer.session);
-        let may_publish = writer.context.services.may_publish(&group.requests.commands);
-        let mut is_guarded = true;
-        if let [LogCommand::Transaction(transaction)] = &mut group.requests.commands[..] {
-            // A watch without its keys has failed, or is from before the first split.
-            is_guarded = mem::take(&mut transaction.watches).len() == session.watched_rows.len();
-            group.requests.watch(&session.watched_rows);
-        }
-        let (stopped, wait) = (group.requests.stopped.clone(), &mut writer.routes.wait);
-        let outcome = match is_guarded {
-            true => coordinator::run(writer.link, group, wait).await?,
-            false => Ok(vec![Reply::NilArray]),
-        };
-        let answers = match outcome {
-            Ok(replies) => {
-                writer.state.written.insert(SlotRange::ALL);
-                writer.session.has_unacknowledged |= may_publish;
-                replies.into_iter().map(WriteAnswer::Called).collect()
-            }
-            Err(NoRoute::NotYet(_)) if wait.spanning.is_none() && !wait.is_over() => Vec::new(),
-            Err(NoRoute::NotYet(reply) | NoRoute::Refused(reply)) => {
-                vec![WriteAnswer::Rejected(reply)]
-            }
-        };
-        // The group was dissolved, and the next one would probably fail too.
-        self.runs_alone |= count > 1 && answers.len() <= 1;
-        let (is_progress, mut answers) = (!answers.is_empty(), answers.into_iter());
-        for (index, (place, command)) in self.take_open().into_iter().enumerate() {
-            // A script that was stopped has had no effect, and never runs again.
-            let stopped = || stopped.get(index)?.get().cloned().map(WriteAnswer::Called);
-            match answers.next().or_else(stopped) {
-                Some(answer) => self.end_spanning(writer, place, answer),
-                None => self.open.push((place, command)),
-            }
-        }
-        Ok(is_progress)
-    }
-
-    /// The first open commands, as a group.
-    fn group(&self, writer: &Writer<'_>, count: usize) -> Result<Group, CloseReason> {
-        let (mut requests, rules, mut slot) = (Requests::default(), OnceCell::new(), None);
-        for (place, command) in self.open.iter().take(count) {
-            let Write { call, slots, .. } = self.writes.get(*place).ok_or(CloseReason::Panicked)?;
-            let user = ScriptUser::of_request((writer.session, &rules), command, call.command.name);
-            requests.push(command.clone(), Requester::new(user, self.report_keys));
-            slot = slot.or(slots.first().copied());
-        }
-        let mut group = Group::new(writer.context, writer.origin(), requests);
-        group.slot = slot.unwrap_or(0);
-        Ok(group)
-    }
-
-    fn end_spanning(&mut self, writer: &mut Writer<'_>, place: usize, answer: WriteAnswer) {
-        let Some(&Write { call, .. }) = self.writes.get(place) else { return };
-        if matches!(answer, WriteAnswer::Called(_)) {
-            writer.responder().count(call);
-        }
-        if call.command.is(Role::RunsTransaction) {
-            // Their leaders have only checked them.
-            writer.session.unwatch();
-        }
-        self.answer(place, answer);
-    }
-
     /// Takes the open commands out, in order.
     pub fn take_open(&mut self) -> Vec<(usize, LogCommand)> {
         mem::take(&mut self.open)
     }
 
-    /// Refuses all open commands.
+    /// Refuses all open commands but the reads and messages, which their connection then runs.
     pub(super) fn reject_open(&mut self, reply: &Reply) {
-        for (place, _) in self.take_open() {
-            self.answer(place, WriteAnswer::Rejected(reply.clone()));
+        for (place, request) in self.take_open() {
+            match is_joined(&request) {
+                true => self.open.push((place, request)),
+                false => self.answer(place, WriteAnswer::Rejected(reply.clone())),
+            }
         }
     }
 
@@ -294,12 +335,13 @@ impl WritesInOrder {
     }
 
     /// Takes the next reply in the client's order; `None` if it is not known yet.
-    pub fn next_answer(&mut self) -> Option<(Call, WriteAnswer)> {
+    #[inline]
+    pub fn next_answer(&mut self) -> Option<(&mut Write, WriteAnswer)> {
         let write = self.writes.get_mut(self.next)?;
         let answer = write.answer.take()?;
         self.next += 1;
         self.held -= answer.bytes();
-        Some((write.call, answer))
+        Some((write, answer))
     }
 
     /// Bytes of the replies that are known and have not been taken.

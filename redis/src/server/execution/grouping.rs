@@ -1,26 +1,22 @@
 //! Dividing the open writes of a connection among their Regions, for one round.
 
-use std::collections::BTreeSet;
-use std::mem;
+use std::sync::Arc;
 
 use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
 
 use super::gathered::{WriteAnswer, WritesInOrder};
+use super::order::{self, FedKeys, Footprint, Stretch};
 use super::state::Writer;
 use crate::command::declare::Scope;
 use crate::command::declare::keys::keys;
-use crate::evaluate::groups::{MAX_KEYS, MAX_REQUESTS};
+use crate::evaluate::joined::{has_only_short_reads, is_joined, is_message, only_joins};
 use crate::evaluate::{has_script, is_read_only};
 use crate::machine::LogCommand;
 use crate::server::Context;
 use crate::server::leader::Leader;
 use crate::server::leader::proposal::{Proposal, Terms};
-use crate::server::routing::{
-    NoRoute, Router, Target, changing, leader_of_slot, needs_all_keys, unnamed_slots,
-};
-
-/// A spanning group ends before this many writes in a row that need none.
-const MAX_GAP: usize = 16;
+use crate::server::routing::destination::Destination;
+use crate::server::routing::{NoRoute, Router, Target, changing, needs_all_keys, unnamed_slots};
 
 /// What a round does.
 pub(super) enum Plan<'c> {
@@ -28,6 +24,17 @@ pub(super) enum Plan<'c> {
     Propose(Vec<Proposal<'c>>),
     /// So many of the first open commands run as a spanning group.
     Coordinate(usize),
+}
+
+/// The proposals of a round, while commands are added.
+struct Proposals<'c, 't> {
+    context: &'c Arc<Context>,
+    terms: &'t Terms,
+    groups: Vec<Proposal<'c>>,
+    /// The Region of a command that later ones must not overtake in another.
+    confined: Option<u64>,
+    /// How many commands the round may carry at most.
+    room: usize,
 }
 
 /// Routes the open commands. If one must wait for the next round, so do all after it, because they
@@ -38,65 +45,145 @@ pub(super) fn plan<'c>(
     is_last: bool,
     terms: &Terms,
 ) -> Plan<'c> {
-    if mem::take(&mut writes.is_scattered) && writes.open().next().is_some_and(may_join) {
-        return coordinate(writes);
+    if let Some(len) = scattered(writer, writes) {
+        return Plan::Coordinate(len);
     }
-    let (context, mut open) = (writer.context, writes.take_open().into_iter());
-    let mut groups = Vec::<Proposal<'c>>::new();
-    // The Region of a request that may still need others. Later commands must not overtake it.
-    let (mut confined, mut is_spanning) = (None, false);
+    let context = writer.context;
+    let mut open = writes.take_open().into_iter();
+    let room = open.len().min(writes.limit.get());
+    let mut round = Proposals { context, terms, groups: Vec::new(), confined: None, room };
+    let mut is_spanning = false;
+    let mut waiting = None;
     writes.kept.clear();
-    let waiting = loop {
-        let Some((place, command)) = open.next() else { break None };
-        let to = match route(context, &mut writer.routes.router, writes, place, &command) {
-            Ok(Target::One(to)) => to.destination,
-            // `Every` cannot occur: commands for every Region are not gathered.
-            Ok(Target::Spanning | Target::Every(..)) => {
-                is_spanning = true;
-                break Some((place, command));
-            }
-            Err(NoRoute::NotYet(_)) if !is_last => break Some((place, command)),
-            Err(refusal) => {
-                reject(writer, writes, place, refusal);
-                continue;
+    for (place, command) in open.by_ref().take(room) {
+        let is_message = is_joined(&command) && command.calls().any(|(it, _)| is_message(it));
+        let left_over = if is_message {
+            round.add_message(place, command)
+        } else {
+            match route(context, &mut writer.routes.router, writes, place, &command) {
+                Ok(Target::One(to)) => round.add(writes, to.destination, place, command),
+                // Its connection runs it, and knows how to wait or what to answer.
+                _ if is_joined(&command) => Some(command),
+                // `Every` cannot occur: commands for every Region are not gathered.
+                Ok(Target::Spanning | Target::Every(..)) => {
+                    is_spanning = true;
+                    Some(command)
+                }
+                Err(NoRoute::NotYet(_)) if !is_last => Some(command),
+                Err(refusal) => {
+                    reject(writer, writes, place, refusal);
+                    None
+                }
             }
         };
+        if let Some(command) = left_over {
+            waiting = Some((place, command));
+            break;
+        }
+    }
+    writes.reopen(waiting.into_iter().chain(open));
+    // A spanning request waits for the writes before it.
+    if is_spanning && round.groups.is_empty() {
+        return Plan::Coordinate(stretch(writer, writes).len);
+    }
+    Plan::Propose(round.groups)
+}
+
+impl<'c> Proposals<'c, '_> {
+    /// Adds a command for this Region, or returns it if it must wait for the next round.
+    #[inline]
+    fn add(
+        &mut self,
+        writes: &mut WritesInOrder,
+        to: &Destination,
+        place: usize,
+        command: LogCommand,
+    ) -> Option<LogCommand> {
         let region = to.descriptor.id;
-        let is_for_snapshot = is_read_only(&command);
+        // The usual case: one more plain write for the same Region.
+        if let [only] = &mut self.groups[..]
+            && only.leader.descriptor().id == region
+            && !only.is_for_snapshot
+            && is_simple_write(&command)
+        {
+            only.places.push(place);
+            only.commands.push(command);
+            return None;
+        }
+        if self.confined.is_some_and(|confined| confined != region) {
+            return Some(command);
+        }
+        if has_message(&command) {
+            // Like a message by itself, it follows all commands before it.
+            if self.groups.iter().any(|it| it.leader.descriptor().id != region) {
+                return Some(command);
+            }
+            self.confined = Some(region);
+        }
         // Nearly always the last one.
-        let known = groups.iter_mut().rev().find(|it| it.leader.descriptor().id == region);
+        let known = self.groups.iter_mut().rev().find(|it| it.leader.descriptor().id == region);
+        let mut is_for_snapshot = is_read_only(&command);
+        if is_for_snapshot {
+            let follows_writes = known.as_ref().is_some_and(|it| !it.is_for_snapshot);
+            let joins = follows_writes && writes.takes_joined && has_only_short_reads(&command);
+            writes.keep_copy(place, joins.then_some(&command));
+            is_for_snapshot = !joins;
+        }
         // Only a further round keeps the order between writes and requests on a snapshot.
-        let is_mixed = known.as_ref().is_some_and(|it| it.is_for_snapshot != is_for_snapshot);
-        if is_mixed || confined.is_some_and(|confined| confined != region) {
-            break Some((place, command));
+        if known.as_ref().is_some_and(|it| it.is_for_snapshot != is_for_snapshot) {
+            return Some(command);
         }
         // Keep a copy: the command may need a key of another Region, and be routed again.
         if writes.moves_left > 0 && has_script(&command)
-            || may_span(context, to.descriptor.slots, &command)
+            || may_span(self.context, to.descriptor.slots, &command)
         {
             writes.kept.push((place, command.clone()));
-            confined = Some(region);
+            self.confined = Some(region);
         }
         let group = match known {
             Some(group) => group,
-            None => {
-                // Those that follow the first command usually go to its Region.
-                let room = if groups.is_empty() { open.len() + 1 } else { 1 };
-                let (places, commands) = (Vec::with_capacity(room), Vec::with_capacity(room));
-                let (leader, terms) = (Leader::new(context, to.clone()), terms.clone());
-                groups.push_mut(Proposal { leader, places, commands, terms, is_for_snapshot })
-            }
+            None => self.add_group(to, is_for_snapshot),
         };
         group.places.push(place);
         group.commands.push(command);
-    };
-    if let Some(first) = waiting {
-        writes.reopen([first]);
-        writes.reopen(open);
-        writes.is_scattered = confined.is_some() && is_scattered(writer, writes);
+        None
     }
-    // A spanning request waits for the writes before it.
-    if is_spanning && groups.is_empty() { coordinate(writes) } else { Plan::Propose(groups) }
+
+    /// Adds a message, or returns it. It must follow all commands before it, so they must be in one
+    /// entry.
+    fn add_message(&mut self, place: usize, message: LogCommand) -> Option<LogCommand> {
+        match &mut self.groups[..] {
+            [only] if !only.is_for_snapshot => {
+                self.confined = Some(only.leader.descriptor().id);
+                only.places.push(place);
+                only.commands.push(message);
+                None
+            }
+            _ => Some(message),
+        }
+    }
+
+    fn add_group(&mut self, to: &Destination, is_for_snapshot: bool) -> &mut Proposal<'c> {
+        if order::is_total(self.context) {
+            self.confined = Some(to.descriptor.id);
+        }
+        // Those that follow the first command usually go to its Region.
+        let room = if self.groups.is_empty() { self.room } else { 1 };
+        self.groups.push_mut(Proposal {
+            leader: Leader::new(self.context, to.clone()),
+            places: Vec::with_capacity(room),
+            commands: Vec::with_capacity(room),
+            terms: self.terms.clone(),
+            is_for_snapshot,
+        })
+    }
+}
+
+/// Whether a request is a transaction that sends a message.
+#[inline]
+fn has_message(request: &LogCommand) -> bool {
+    matches!(request, LogCommand::Transaction(transaction)
+        if transaction.statements.iter().any(|it| is_message(it.command)))
 }
 
 /// Answers a write that has no route, and is not tried again.
@@ -108,50 +195,64 @@ fn reject(writer: &mut Writer<'_>, writes: &mut WritesInOrder, place: usize, ref
     writes.answer(place, WriteAnswer::Rejected(reply));
 }
 
-fn coordinate<'c>(writes: &WritesInOrder) -> Plan<'c> {
-    Plan::Coordinate(if writes.runs_alone { 1 } else { group_len(writes.open()) })
-}
-
-/// How many of these open commands form the group of the first.
-fn group_len<'a>(open: impl Iterator<Item = &'a LogCommand>) -> usize {
-    let (mut len, mut key_count) = (1, 0);
-    for (index, command) in open.take(MAX_REQUESTS).enumerate() {
-        let count = slots(command).count();
-        key_count += count;
-        if !may_join(command) || key_count > MAX_KEYS || index >= len + MAX_GAP {
-            break;
-        } else if count > 1 || has_script(command) {
-            len = index + 1;
-        }
-    }
-    len
-}
-
-/// Whether a command may share a group with the others of its pipeline.
-fn may_join(request: &LogCommand) -> bool {
-    matches!(request, LogCommand::Client { command, .. } if matches!(command.scope(), Scope::Keys))
-        && !is_read_only(request)
-}
-
-/// Whether the open commands change Regions so often that a spanning group costs less. Each script
-/// must end before the next one in another Region begins, so it has an entry to itself.
-#[cold]
-fn is_scattered(writer: &Writer<'_>, writes: &WritesInOrder) -> bool {
+/// How many of the first open commands change Regions so often that they should form a group.
+#[inline]
+fn scattered(writer: &mut Writer<'_>, writes: &WritesInOrder) -> Option<usize> {
     let context = writer.context;
-    if writes.runs_alone || writer.routes.wait.spanning.is_some() || !context.services.may_span() {
-        return false;
+    if writes.open().len() == 1
+        || !context.services.may_span()
+        || writer.routes.wait.spanning.is_some()
+    {
+        return None;
     }
-    let group = writes.open().take(group_len(writes.open())).filter(|it| has_script(it));
-    let region = |request| leader_of_slot(context, slots(request).next()?).ok();
-    let mut route = Vec::from_iter(group.filter_map(region).map(|it| it.descriptor.id));
-    route.dedup();
-    // A transaction has two entries in each Region and one more, which cost about twice as much.
-    let entries = 2 * BTreeSet::from_iter(&route).len() + 1;
-    route.len() > 2 * entries
+    let (command, _) = writes.open().next()?.calls().next()?;
+    let first = writer.routes.router.find(context, command, 0, false);
+    if first.is_ok_and(|region| region.descriptor.slots == SlotRange::ALL) {
+        return None;
+    }
+    let stretch = stretch(writer, writes);
+    stretch.is_scattered().then_some(stretch.len)
+}
+
+/// The open commands that would form the group of the first.
+fn stretch(writer: &mut Writer<'_>, writes: &WritesInOrder) -> Stretch {
+    // If a group fails, its first request runs alone under locks. A read needs none.
+    let is_led_by_write = writes.open().next().is_some_and(|it| !only_joins(it));
+    let most = if is_led_by_write && !writes.runs_alone { writes.limit.get() } else { 1 };
+    let mut fed = FedKeys::default();
+    let sharing = writes.open().take(most).take_while(|it| may_share_group(it));
+    Stretch::of(sharing.map_while(|request| {
+        let footprint = footprint(writer, request);
+        // One that spans Regions would take three commits of its own.
+        if footprint.region.is_some() && fed.are_taken_by(request) {
+            return None;
+        }
+        fed.add(request);
+        Some(footprint)
+    }))
+}
+
+/// Whether a request may share a group with the others of its pipeline.
+fn may_share_group(request: &LogCommand) -> bool {
+    let is_about_keys = request.calls().all(|(it, _)| matches!(it.scope(), Scope::Keys));
+    only_joins(request) || is_about_keys && !is_read_only(request)
+}
+
+fn footprint(writer: &mut Writer<'_>, request: &LogCommand) -> Footprint {
+    let mut region = None;
+    if let Some((command, _)) = request.calls().next()
+        && let Some(slot) = slots(request).next()
+        && let Ok(found) = writer.routes.router.find(writer.context, command, slot, false)
+        && slots(request).skip(1).all(|slot| found.descriptor.slots.contains(slot))
+    {
+        region = Some(found.descriptor.id);
+    }
+    let keys = request.calls().map(|(command, args)| keys(command.keys, args).count()).sum();
+    Footprint { region, may_span: has_script(request), keys, bytes: request.weight() }
 }
 
 /// The slots of the keys that a request declares.
-fn slots(request: &LogCommand) -> impl Iterator<Item = u16> {
+pub(super) fn slots(request: &LogCommand) -> impl Iterator<Item = u16> {
     request.calls().flat_map(|(command, args)| keys(command.keys, args)).map(|key| slot_of(key))
 }
 
@@ -195,12 +296,15 @@ fn route<'r>(
 #[inline]
 fn may_span(context: &Context, region: SlotRange, request: &LogCommand) -> bool {
     let names_keys = || request.calls().any(|(it, _)| it.unnamed_keys.is_some());
-    let is_simple = || {
-        matches!(request, LogCommand::Client { command, .. }
-        if command.is_write() && command.keys.len() == 1)
-    };
     region != SlotRange::ALL
-        && !is_simple()
+        && !is_simple_write(request)
         && context.services.may_span()
         && (has_script(request) || names_keys())
+}
+
+/// Whether a request is a write whose keys are all in one place of its words.
+#[inline]
+fn is_simple_write(request: &LogCommand) -> bool {
+    matches!(request, LogCommand::Client { command, .. }
+        if command.is_write() && command.keys.len() == 1)
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use neokv_resp::Reply;
+use tokio::time::Instant;
 
 use crate::command::{Args, info};
 use crate::namespace::DATABASES;
@@ -15,13 +16,14 @@ use crate::server::connection::link::{CloseReason, Link};
 use crate::server::remote::{Origin, RemoteLeader};
 use crate::server::routing::destination::descriptor_of;
 use crate::server::routing::scope;
+use crate::server::spanning::waits;
 use crate::server::{Context, report};
 use crate::session::Session;
 use crate::state::facts::{Activity, Facts};
 use crate::state::host::Host;
 
-/// How long INFO waits for another store. Monitoring needs an answer most when stores are down, so
-/// a Region that takes longer is left out of the count, which is then marked as incomplete.
+/// How long INFO waits for another store, or for locks. Monitoring needs an answer most when stores
+/// are down, so what takes longer is left out of the count, which is then marked as incomplete.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Each database takes a request for each Region. With more Regions elsewhere than this, only
@@ -39,6 +41,11 @@ pub(crate) async fn reply(
 ) -> Result<Reply, CloseReason> {
     let (context, owner) = (Arc::clone(&link.context), session.namespace());
     let shows_keys = info::shows_keys(args);
+    let mut is_settled = true;
+    if shows_keys && waits::has_locks(&context) {
+        let settling = waits::before_count(&context, owner, Instant::now() + TIMEOUT);
+        is_settled = link.while_open(settling).await?.is_ok();
+    }
     let counting = tokio::time::timeout(DISK_TIMEOUT, count(&context, owner));
     let counted = match shows_keys || info::shows("NeoKV", args) {
         true => link.while_open(counting).await?.ok().flatten(),
@@ -50,6 +57,7 @@ pub(crate) async fn reply(
         let activity = Activity { is_keyspace_incomplete: true, ..context.activity(owner, false) };
         (report::facts_without_keys(&context, Some(stored)), activity)
     });
+    activity.is_keyspace_incomplete |= !is_settled;
     if shows_keys && scope::is_whole(&context) {
         add_other_stores(link, session, &mut facts, &mut activity).await?;
     }

@@ -122,7 +122,8 @@ pub(crate) async fn session_outcome(
     }
 }
 
-fn run_handler(
+/// Runs a command whose handler leaves nothing for the connection to do.
+pub(crate) fn run_handler(
     host: &Context,
     session: &mut Session,
     (call, args): (Call, &Args),

@@ -4,8 +4,9 @@
 //! | --- | --- |
 //! | [`reads`], [`immediate`] | reads |
 //! | [`writes`], [`gathered`], [`grouping`], [`round`] | writes |
+//! | [`order`] | the order of a pipeline over several Regions |
 //! | [`state`] | what both remember between commands |
-//! | [`transaction`], [`statement`] | MULTI and WATCH; scripts |
+//! | [`transaction`], [`exec`], [`watch`], [`statement`] | MULTI, WATCH and scripts |
 //! | [`libraries`] | FUNCTION LOAD and the other changes of function libraries |
 //! | [`local`], [`swap`] | commands about the connection or the process |
 //! | [`messages`] | a client's messages, sent and received |
@@ -15,6 +16,7 @@
 //! | [`indexer`] | building the rank indexes that queries need |
 
 mod doctor;
+mod exec;
 pub(crate) mod flush;
 pub(crate) mod gathered;
 mod grouping;
@@ -25,6 +27,7 @@ pub(crate) mod last_save;
 pub(crate) mod libraries;
 pub(crate) mod local;
 pub(crate) mod messages;
+pub(crate) mod order;
 pub mod reads;
 pub(crate) mod replicated;
 pub(crate) mod round;
@@ -36,4 +39,5 @@ pub(crate) mod statement;
 pub(crate) mod swap;
 pub(crate) mod sync;
 pub(crate) mod transaction;
+pub(crate) mod watch;
 pub mod writes;

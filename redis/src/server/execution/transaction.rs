@@ -1,4 +1,4 @@
-//! MULTI, EXEC and WATCH on the connection.
+//! MULTI and EXEC on the connection.
 //!
 //! ```text
 //! queued      SELECT 1   INCR n   PUBLISH c m   GET n
@@ -15,66 +15,45 @@
 //!
 //! The leader sends the messages of scripts and keyspace notifications. If the transaction may
 //! cause any, its PUBLISH commands go to the Region too, so that all messages leave in order.
+//!
+//! A transaction without watches that leaves nothing to the connection is gathered like a write,
+//! and shares the commit of its pipeline.
 
 use std::collections::VecDeque;
-use std::mem;
-use std::time::Duration;
 
 use bytes::Bytes;
-use neokv_encoding::key::UserKey;
-use neokv_encoding::slot::{SlotRange, slot_of};
+use neokv_encoding::slot::slot_of;
 use neokv_resp::Reply;
 
-use super::gathered::WriteAnswer;
+use super::exec::{Exec, Source};
+use super::gathered::{GatheredWrites, WriteAnswer};
 use super::local;
 use super::state::Writer;
 use super::statement;
-use super::writes;
 use crate::catalog::functions::Function;
 use crate::command::acl::check::{ScriptUser, check_rules};
 use crate::command::declare::keys::keys;
-use crate::command::declare::{Flag, Role};
+use crate::command::declare::{Flag, Role, Scope};
 use crate::command::script::{PlannedCache, takes_digest};
 use crate::command::shown::Excerpt;
-use crate::command::{Command, Handler, args, function, pubsub};
-use crate::keyspace::reply_limit::ReplyLimit;
-use crate::keyspace::reply_limit::reply_bytes;
+use crate::command::{Command, Handler, args, function};
+use crate::evaluate::joined::is_message;
 use crate::machine::{LogCommand, Statement, Transaction};
+use crate::process::budget::Reservation;
 use crate::server::Context;
-use crate::server::admission::dispatch::{Call, NO_DATABASE, note_refused_watch};
+use crate::server::admission::dispatch::{Call, NO_DATABASE};
 use crate::server::admission::nested;
-use crate::server::connection::link::{CloseReason, Link};
-use crate::server::responder::{Outcome, Responder, Words, error_reply};
+use crate::server::connection::link::CloseReason;
+use crate::server::responder::{Outcome, Responder, Words};
 use crate::server::routing::refusals::NoRoute;
-use crate::server::routing::{Router, leader_of_slot};
+use crate::server::routing::{Access, Router};
 use crate::server::tracking;
 use crate::session::Session;
-use crate::session::queue::{Queued, Watched};
-use crate::state::host::Host;
-use crate::state::slots::SlotSet;
+use crate::session::queue::{Queue, Queued};
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const CHANGED: &str = "NOPERM ACLs rules changed between the moment the transaction was \
     accumulated and the EXEC call. This command is no longer allowed for the following reason";
-const TOO_MANY_WATCHES: &str = "ERR too many WATCH commands; send EXEC or UNWATCH first";
-const TOO_MANY_KEYS: &str = "ERR too many keys to watch; watch fewer keys, or raise --memory";
-
-/// WATCH commands of one connection between two transactions.
-const MOST_WATCHES: usize = 65_536;
-
-/// Where the reply to a queued command comes from.
-enum Source {
-    /// It is the next one of the Region's.
-    Region(Call),
-    /// The same, for an EVAL. Its script is cached here afterwards.
-    Script(Call, Bytes),
-    /// The Region has published its message. It counts the subscribers here.
-    Message(Call, Vec<Bytes>),
-    /// The command runs here.
-    Session(Call, Vec<Bytes>),
-    /// It has failed already.
-    Failed(Call, Reply),
-}
 
 /// Adds a command to the open transaction.
 pub(crate) fn enqueue(
@@ -82,7 +61,7 @@ pub(crate) fn enqueue(
     session: &mut Session,
     router: &mut Router,
     (call, args): (Call, Vec<Bytes>),
-) -> Outcome {
+) -> WriteAnswer {
     let queued = Queued { command: call.command, position: call.position, args };
     let limit = usize::try_from(context.command_bytes()).unwrap_or(usize::MAX);
     // The leader gets the user's rules with each script.
@@ -91,15 +70,17 @@ pub(crate) fn enqueue(
         is_script.then(|| ScriptUser::rules(session)).flatten().map_or(0, |it| it.len());
     let extra = forwarded_script_bytes(context, session, &queued) + user_bytes;
     let checked = check_queued(context, session, router, &queued);
-    let Some(queue) = &mut session.queue else { return Outcome::Rejected(Reply::error(ABORTED)) };
+    let Some(queue) = &mut session.queue else {
+        return WriteAnswer::Rejected(Reply::error(ABORTED));
+    };
     match checked.and_then(|()| queue.try_push(queued, extra, limit).map_err(|it| it.reply())) {
         Ok(()) => {
             queue.has_search |= call.command.is(Role::Searches);
-            Outcome::Queued
+            WriteAnswer::Queued
         }
         Err(reply) => {
             queue.abort();
-            Outcome::Rejected(reply)
+            WriteAnswer::Rejected(reply)
         }
     }
 }
@@ -153,15 +134,61 @@ fn check_flush(context: &Context, command: &Command) -> Result<(), Reply> {
     Err(Reply::error(format!("ERR '{name}' inside a transaction needs a keyspace of one Region")))
 }
 
-/// Runs the EXEC of an open transaction.
+/// Whether the open transaction may be gathered like a write. All its commands must run in its
+/// Region, so that the connection has nothing to do before the next command.
+pub(crate) fn may_gather(session: &Session) -> bool {
+    let Some(queued) = session.queue.as_ref().map(Queue::commands) else { return false };
+    let has_keys = |it: &Queued| {
+        !matches!(it.command.handler, Handler::Session(_) | Handler::Container)
+            && matches!(it.command.scope(), Scope::Keys)
+            && keys(it.command.keys, &it.args).next().is_some()
+    };
+    // With a message it would run among the writes, and its reads would have no budget.
+    let has_message = queued.iter().any(|it| is_message(it.command));
+    let may_write = |it: &Queued| has_keys(it) && !it.command.has(Flag::ReadOnly);
+    session.watches.is_empty()
+        && (!has_message || queued.iter().any(may_write))
+        && queued.iter().any(has_keys)
+        && queued.iter().all(|it| has_keys(it) || is_message(it.command))
+}
+
+/// Adds the EXEC of such a transaction to the gathered writes.
+pub(crate) async fn gather(
+    writer: &mut Writer<'_>,
+    gathered: &mut GatheredWrites,
+    call: Call,
+    args: &[Bytes],
+) -> Result<(), CloseReason> {
+    let (queued, memory) = take_queue(writer.session).ok_or(CloseReason::Panicked)?;
+    let (queued, refusals) = check_again(writer.context, writer.session, call, queued);
+    match gathered.has_write() {
+        true => writer.state.first_write.more_commands += queued.len(),
+        false => keep_excerpt(&mut writer.state.first_write, args, &queued),
+    }
+    let functions = super::libraries::plan_calls(writer.link, writer.session, &queued).await?;
+    // Its messages must precede those of the commands after it, which the leader sends.
+    let (transaction, sources) = plan(writer.context, writer.session, queued, functions, true);
+    for source in &sources {
+        if let Source::Script(_, body) = source {
+            // The next command may be its EVALSHA.
+            writer.context.services.scripts.remember(writer.session.namespace(), body);
+        }
+    }
+    if transaction.statements.is_empty() {
+        Responder { words: Words::Args(args), ..writer.responder() }.count(call);
+    }
+    let exec = Exec { sources: interleave(refusals, sources), _memory: memory };
+    gathered.push_exec(call, Access::of(writer.session), transaction, exec);
+    Ok(())
+}
+
+/// Runs the EXEC of an open transaction, once all commands before it are answered.
 pub(crate) async fn exec(
     writer: &mut Writer<'_>,
     call: Call,
     args: &[Bytes],
 ) -> Result<Outcome, CloseReason> {
-    let mut queue = writer.session.queue.take();
-    let _memory = queue.as_mut().map(|queue| queue.take_memory());
-    let Some(queued) = queue.and_then(|queue| queue.into_commands()) else {
+    let Some((queued, memory)) = take_queue(writer.session) else {
         writer.session.unwatch();
         local::release_watches(writer.context, writer.session);
         return Ok(Outcome::Reply(Ok(Reply::error(ABORTED))));
@@ -170,10 +197,9 @@ pub(crate) async fn exec(
     keep_excerpt(&mut writer.state.first_write, args, &queued);
     let informed = tracking::begin_transaction(writer.session, &queued);
     let functions = super::libraries::plan_calls(writer.link, writer.session, &queued).await?;
-    let (mut transaction, sources) = plan(writer.context, writer.session, queued, functions);
-    let mut planned = sources.into_iter();
-    let refusals = refusals.into_iter().filter_map(|refusal| refusal.or_else(|| planned.next()));
-    let sources = refusals.collect::<Vec<_>>().into_iter().chain(planned);
+    let leader_publishes = leader_publishes(writer.context, &queued);
+    let (mut transaction, sources) =
+        plan(writer.context, writer.session, queued, functions, leader_publishes);
     transaction.watches = writer.session.watches.iter().map(|it| it.token).collect();
     let slots = writer.session.watches.iter().flat_map(|it| it.slots).collect();
     let answer = if transaction.statements.is_empty() && transaction.watches.is_empty() {
@@ -183,14 +209,10 @@ pub(crate) async fn exec(
         let request = LogCommand::Transaction(Box::new(transaction));
         statement::write_tracked(writer, call, request, slots).await?
     };
+    let exec = Exec { sources: interleave(refusals, sources), _memory: memory };
     let answer = match answer {
         WriteAnswer::Called(Reply::Array(replies)) => {
-            // The leader has used the watches up.
-            writer.session.watches.clear();
-            let Writer { link, session, state, .. } = writer;
-            WriteAnswer::Called(
-                complete(link, session, &mut state.written, sources, replies).await?,
-            )
+            WriteAnswer::Called(exec.finish(writer, replies).await?)
         }
         other => other,
     };
@@ -198,6 +220,22 @@ pub(crate) async fn exec(
     writer.session.unwatch();
     local::release_watches(writer.context, writer.session);
     Ok(answer.into_outcome())
+}
+
+/// Ends the open transaction. Returns its commands and their memory, unless one was refused.
+fn take_queue(session: &mut Session) -> Option<(Vec<Queued>, Reservation)> {
+    let mut queue = session.queue.take()?;
+    let memory = queue.take_memory();
+    Some((queue.into_commands()?, memory))
+}
+
+/// Puts the sources of the allowed commands between the refusals of [`check_again`].
+fn interleave(refusals: Vec<Option<Source>>, allowed: Vec<Source>) -> Vec<Source> {
+    if refusals.is_empty() {
+        return allowed;
+    }
+    let mut allowed = allowed.into_iter();
+    refusals.into_iter().filter_map(|refusal| refusal.or_else(|| allowed.next())).collect()
 }
 
 /// Keeps the first command for the Region as the client sent it, for the slow log.
@@ -232,6 +270,7 @@ fn plan(
     session: &Session,
     queued: Vec<Queued>,
     mut functions: VecDeque<Option<Function>>,
+    leader_publishes: bool,
 ) -> (Transaction, Vec<Source>) {
     let mut statements = Vec::with_capacity(queued.len());
     let mut sources = Vec::with_capacity(queued.len());
@@ -239,7 +278,6 @@ fn plan(
     let mut namespace = Some(context.keyspace(session)).filter(|_| !session.no_database);
     let has_digests = queued.iter().any(|it| takes_digest(it.command));
     let mut scripts = PlannedCache::new(&services.scripts, owner, has_digests);
-    let leader_publishes = leader_publishes(context, &queued);
     for Queued { command, position, args } in queued {
         let call = Call { command, position };
         if matches!(command.handler, Handler::Session(_)) && command.is(Role::Selects) {
@@ -294,115 +332,4 @@ fn leader_publishes(context: &Context, queued: &[Queued]) -> bool {
     let may_publish =
         |it: &Command| matches!(it.handler, Handler::Evaluated) && !it.has(Flag::ReadOnly);
     commands.any(|it| may_publish(it) || notifies && it.is_write())
-}
-
-/// Runs the commands that the Region has not, and returns the reply to EXEC.
-async fn complete(
-    link: &mut Link,
-    session: &mut Session,
-    written: &mut SlotSet,
-    sources: impl Iterator<Item = Source>,
-    replies: Vec<Reply>,
-) -> Result<Reply, CloseReason> {
-    let (mut replies, mut all) = (replies.into_iter(), Vec::with_capacity(sources.size_hint().0));
-    let mut limit =
-        ReplyLimit::new(link.context.max_reply_bytes().min(link.context.command_bytes()));
-    let owner = session.namespace();
-    for source in sources {
-        let (call, reply) = match source {
-            Source::Region(call) => (call, replies.next().unwrap_or(Reply::Nil)),
-            Source::Script(call, body) => {
-                link.context.services.scripts.remember(owner, &body);
-                (call, replies.next().unwrap_or(Reply::Nil))
-            }
-            Source::Message(call, args) => {
-                replies.next();
-                let reached = pubsub::message(owner, &args)
-                    .map(|message| link.context.services.pubsub.reach(&message));
-                (call, reached.map_or_else(|error| error.reply(), Reply::count))
-            }
-            Source::Failed(call, reply) => (call, reply),
-            Source::Session(call, args) => {
-                let outcome =
-                    local::session_outcome(link, session, written, (call, &args), false).await?;
-                // A million INFO commands may be queued.
-                let outcome = outcome.and_then(|reply| {
-                    limit.add_bytes(reply_bytes(&reply))?;
-                    Ok(reply)
-                });
-                (call, outcome.unwrap_or_else(|error| error_reply(&error)))
-            }
-        };
-        let stats = &mut link.stats;
-        stats.count(&link.context.stats, call.position, 1, Duration::ZERO);
-        if let Reply::Error(text) = &reply {
-            stats.count_failure(&link.context.stats, call.position, text);
-        }
-        all.push(call.command.reshape(&reply, session.protocol).unwrap_or(reply));
-    }
-    Ok(Reply::Array(all))
-}
-
-/// Runs the WATCH in `args`: the leader registers the keys and returns a token.
-pub(crate) async fn watch(
-    writer: &mut Writer<'_>,
-    call: Call,
-    args: &mut Vec<Bytes>,
-) -> Result<Outcome, CloseReason> {
-    let named = args::rest(args, 1);
-    let fits = writer.context.evaluator.interests().may_watch(named);
-    let is_divided = writer.context.services.may_span()
-        && !leader_of_slot(writer.context, 0).is_ok_and(|it| it.descriptor.slots == SlotRange::ALL);
-    let refusal = match &writer.session.queue {
-        Some(_) => {
-            let head = nested::not_in_transaction(call.command.name);
-            Some(Reply::error(head + ": WATCH inside MULTI is not allowed"))
-        }
-        None if writer.session.watches.len() >= MOST_WATCHES => {
-            Some(Reply::error(TOO_MANY_WATCHES))
-        }
-        None if !fits => Some(Reply::error(TOO_MANY_KEYS)),
-        None => writer.session.reserve_watch(named, is_divided).err().map(|error| error.reply()),
-    };
-    if let Some(reply) = refusal {
-        note_refused_watch(writer.session, args);
-        return Ok(Outcome::Reply(Ok(reply)));
-    }
-    writer.state.first_write.keep(args);
-    let mut keys = mem::take(args).split_off(1);
-    keys.sort_by_cached_key(|key| slot_of(key));
-    // Each Region gets a WATCH of its own keys.
-    let mut rest = &keys[..];
-    while !rest.is_empty() {
-        let (own, others) = rest.split_at(in_first_region(writer.context, rest));
-        let slots = [own.first(), own.last()].map(|key| key.map_or(0, |key| slot_of(key)));
-        let (namespace, command) = (writer.context.keyspace(writer.session), call.command);
-        let args = [&[command.name.into()], own].concat();
-        let watch = LogCommand::Client { namespace, command, args };
-        let token = match writes::write_one(writer, call, watch, Vec::new(), false).await? {
-            WriteAnswer::Called(Reply::Integer(token)) => token.unsigned_abs(),
-            // The Region was split meanwhile.
-            _ if in_first_region(writer.context, own) < own.len() => continue,
-            // A client may have sent its transaction already, which must not run unguarded.
-            failure => {
-                writer.session.watches.push(Watched { token: Watched::INVALID, slots });
-                return Ok(failure.into_outcome());
-            }
-        };
-        writer.session.watches.push(Watched { token, slots });
-        if is_divided {
-            let rows = own.iter().map(|key| UserKey::new(namespace, key.clone()).metadata().into());
-            writer.session.watched_rows.push((token, rows.collect()));
-        }
-        rest = others;
-    }
-    Ok(WriteAnswer::Called(Reply::Ok).into_outcome())
-}
-
-/// How many keys, sorted by slot, share the Region of the first. All, unless requests may span.
-fn in_first_region(context: &Context, keys: &[Bytes]) -> usize {
-    let first = keys.first().filter(|_| context.services.may_span());
-    let region = first.and_then(|key| leader_of_slot(context, slot_of(key)).ok());
-    let slots = region.map_or(SlotRange::ALL, |it| it.descriptor.slots);
-    keys.partition_point(|key| slots.contains(slot_of(key)))
 }

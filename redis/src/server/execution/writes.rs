@@ -1,18 +1,21 @@
-//! Writes: gathered while they follow each other, then proposed together.
+//! Gathered commands on their way through the log, in rounds.
 //!
 //! ```text
-//! gathered   SET a   INCR b   SET c   INCR a   DEL d
-//! by Region  1: SET a, INCR a, DEL d        2: INCR b       3: SET c
-//! round 1    1: SET a ✓ INCR a ✓ DEL d ✗    2: INCR b ✓     3: SET c ✓       all at the same time
-//! round 2    4: DEL d ✓                     Region 1 was split meanwhile: d is in Region 4
-//! replies    +OK     :1       +OK     :2       :1                            in the client's order
+//! gathered   SET a   INCR b   SET c   GET a   DEL d                          in cluster mode
+//! by Region  1: SET a, GET a, DEL d         2: INCR b       3: SET c
+//! round 1    1: SET a ✓ GET a ✓ DEL d ✗     2: INCR b ✓     3: SET c ✓       all at the same time
+//! round 2    1: DEL d ✓                     the entry was full
+//! replies    +OK     :1       +OK     $1       :1                            in the client's order
 //! ```
 //!
-//! All Regions work on their part at the same time, so a pipeline over many waits for the disk a
-//! few times, not once for each. Within a Region, and so for every key, writes take effect in the
-//! client's order; between Regions there is no order. What has not taken effect in one round (the
-//! Region was split, or the entry was full) is routed again in the next, after *all* Regions have
-//! answered: of two writes to one key the second never overtakes the first.
+//! Within a Region, and so for every key, commands take effect in the client's order. Between
+//! Regions they do so outside cluster mode ([`order`](super::order)). What has not taken effect in
+//! one round (the Region was split, or the entry was full) is routed again in the next, after *all*
+//! Regions have answered: of two writes to one key the second never overtakes the first.
+//!
+//! A read or message that has [joined](crate::evaluate::joined) writes is never refused with them.
+//! It comes back, and its connection runs it. But if their outcome is unknown, so is its own: run
+//! again, it might see the writes that were sent after it.
 //!
 //! A write without keys (FLUSHALL) is not gathered: see [`flush`](super::flush).
 //!
@@ -29,12 +32,16 @@
 //! Regions: a Region for whose replies there is no room goes in the next round
 //! ([`round`](mod@round)).
 
+mod outcomes;
+
 use std::time::{Duration, Instant};
 
 use neokv_engine::simulation::Place;
-use neokv_raftstore::{Caller, Done, Progress, ProposeError, delay_at};
+use neokv_raftstore::{Caller, Done, Progress, delay_at};
 use neokv_resp::Reply;
 
+pub(crate) use self::outcomes::is_refusal;
+use self::outcomes::{GroupOutcome, answer_writes, note_outcomes};
 use super::gathered::{Write, WriteAnswer, WritesInOrder};
 use super::grouping::{Plan, plan};
 use super::round::{self, ReplyRoom, RoundPart as _};
@@ -43,25 +50,20 @@ use crate::command::declare::Role;
 use crate::evaluate::is_read_only;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{Bounds, LogCommand};
-use crate::peers::topology::Topology;
 use crate::server::admission;
 use crate::server::admission::dispatch::{Call, discarded};
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::driver::{Failed, Routes, Task, drive};
 use crate::server::leader::checks::{Checks, Refused};
-use crate::server::leader::proposal::{Fate, Proposal, Proposed, Terms, WriteError};
-use crate::server::responder::{Responder, count_slot};
-use crate::server::routing::refusals::{self, abandoned, write_refused};
+use crate::server::leader::proposal::{Proposal, Terms};
+use crate::server::routing::refusals::{self, abandoned};
 use crate::server::routing::{Access, NoRoute};
-use crate::state::stats::Use;
 
 /// How often a script without keys moves to another Region. Each run may touch another key.
 const MAX_MOVES: u8 = 3;
 
-/// The places of a proposal's commands, and what became of them.
-type GroupOutcome = (Vec<usize>, Proposed);
-
-/// Sends writes through the log, and appends their replies.
+/// Sends writes through the log, and appends their replies. It returns early when it is the turn
+/// of a read or message that its connection must run.
 pub(crate) async fn write_all(
     writer: &mut Writer<'_>,
     writes: &mut WritesInOrder,
@@ -110,14 +112,14 @@ impl Task for Rounds<'_> {
             Some(before) => self.spent + waited.saturating_sub(before),
             None => Duration::ZERO,
         };
-        let stalled = self.round().await?;
+        let stalled = if self.writes.needs_round() { self.round().await? } else { None };
         if self.sends_replies {
-            answer_writes(self.writer.responder(), self.writes)?;
+            answer_writes(&mut self.writer, self.writes).await?;
             // The next round begins when few enough replies wait for the client: for a client that
             // does not read them, no more are made.
             admission::relieve(self.writer.link, self.writer.session).await?;
         }
-        if self.writes.open().next().is_none() {
+        if !self.writes.needs_round() {
             return Ok(());
         }
         let (time, wait) = (stalled.ok_or(Failed::Again)?, &mut self.writer.routes.wait);
@@ -153,6 +155,7 @@ impl<'a> Rounds<'a> {
     /// Proposes the open commands. Returns the time of this round if it made no progress.
     async fn round(&mut self) -> Result<Option<Duration>, CloseReason> {
         let Rounds { writer, writes, spent, .. } = self;
+        writes.has_begun = true;
         super::messages::settle(writer.link, writer.session).await?;
         let (is_last, began) = (writer.routes.wait.is_over(), Instant::now());
         let tenants = writer.context.services.tenants();
@@ -174,6 +177,7 @@ impl<'a> Rounds<'a> {
             writes.reopen(others);
             writes.reject_open(refusal);
             writes.reopen(reads);
+            writes.sort();
         }
         let is_progress = match terms(writer, *spent).map(|it| plan(writer, writes, is_last, &it)) {
             Ok(Plan::Propose(groups)) => self.propose(groups, began).await?,
@@ -187,7 +191,7 @@ impl<'a> Rounds<'a> {
         };
         if is_progress {
             note_if_left(&mut self.writer, began);
-        } else if is_last {
+        } else if is_last && self.writes.needs_round() {
             self.writer.routes.wait.give_up();
             self.writes.reject_open(&refusals::stalled());
         }
@@ -207,25 +211,45 @@ impl<'a> Rounds<'a> {
             checks.refused.drain(..).for_each(|refused| refuse(writer, writes, &refused));
             groups.retain(|group| !group.commands.is_empty());
         }
+        if groups.iter().any(Proposal::lacks_writes) {
+            take_back_joined(writes, &mut groups);
+        }
+        if groups.is_empty() {
+            return Ok(has_refusals);
+        }
         // After so long, a client that has left may have sent its writes again elsewhere.
         let is_abandoned = began.elapsed() >= Caller::GRACE && writer.link.has_given_up();
         if let Some(reply) = is_abandoned.then(abandoned).or(loaded.err().map(|it| it.reply())) {
-            let places = groups.into_iter().flat_map(|group| group.places);
-            places.for_each(|place| writes.answer(place, WriteAnswer::Rejected(reply.clone())));
+            for place in groups.into_iter().flat_map(|group| group.places) {
+                if !writes.reopen_joined(place) {
+                    writes.answer(place, WriteAnswer::Rejected(reply.clone()));
+                }
+            }
+            writes.sort();
             return Ok(true);
         }
-        for group in groups.iter().filter(|group| !group.is_for_snapshot) {
+        for group in groups.iter().filter(|it| !it.is_for_snapshot && !it.lacks_writes()) {
             writer.state.written.insert(group.leader.descriptor().slots);
         }
         writes.attach_requesters(writer.session, &mut groups);
         writer.session.has_unacknowledged = groups.iter().any(Proposal::may_publish);
         delay_at(Place::Routed).await;
-        if groups.is_empty() {
-            return Ok(has_refusals);
-        }
         let outcomes = propose_within_room(writer.link, writes, groups).await?;
         note_outcomes(writer, writes, outcomes, began)
     }
+}
+
+/// Reopens the reads and messages that have no write to join. The usual path is faster for them,
+/// unless they share a round with writes elsewhere. And it waits for no script.
+#[cold]
+fn take_back_joined(writes: &mut WritesInOrder, groups: &mut Vec<Proposal<'_>>) {
+    let has_writes = !groups.iter().all(Proposal::lacks_writes);
+    let goes_back =
+        |it: &mut Proposal<'_>| it.lacks_writes() && (!has_writes || it.leader.is_held_up());
+    for Proposal { places, commands, .. } in groups.extract_if(.., goes_back) {
+        writes.reopen(places.into_iter().zip(commands));
+    }
+    writes.sort();
 }
 
 /// Answers a write that its leader has not admitted.
@@ -283,131 +307,6 @@ async fn propose_within_room(
     Ok(outcomes)
 }
 
-/// Notes what became of each command in the round that `began`. False if none got its reply.
-fn note_outcomes(
-    writer: &mut Writer<'_>,
-    writes: &mut WritesInOrder,
-    outcomes: Vec<GroupOutcome>,
-    began: Instant,
-) -> Result<bool, CloseReason> {
-    let mut called = Vec::with_capacity(outcomes.iter().map(|(places, _)| places.len()).sum());
-    let mut has_changed = false;
-    for (places, outcome) in outcomes {
-        let Progress { done, rest } = match outcome {
-            Ok(progress) => progress,
-            Err(error) => {
-                has_changed = true;
-                fail_all(writer, writes, (&places, &error), began, &mut called)?;
-                continue;
-            }
-        };
-        // The proposer promises one outcome for each command. Otherwise no reply could be assigned
-        // to its command.
-        if done.is_empty() || done.len() + rest.len() != places.len() {
-            return Err(CloseReason::Panicked);
-        }
-        let (carried_out, left) = places.split_at(done.len());
-        for (&place, done) in carried_out.iter().zip(done) {
-            match Fate::from(done) {
-                Fate::Replied(reply) => {
-                    writes.answer(place, WriteAnswer::Called(reply));
-                    called.push(place);
-                    writer.routes.wait.renew();
-                }
-                Fate::Needs(to) => {
-                    writes.reroute(writer.context, place, to);
-                    has_changed = true;
-                }
-                Fate::Misrouted(command) => writes.reopen([(place, command)]),
-            }
-        }
-        // The entry was full: the rest goes in the next round.
-        writes.reopen(left.iter().copied().zip(rest));
-    }
-    writes.sort();
-    if has_changed {
-        writer.routes.router.forget();
-    }
-    count_writes(writer.responder(), writes, &called);
-    Ok(has_changed || !called.is_empty())
-}
-
-/// Answers the commands of a proposal that has failed. Those that may have run count as `called`.
-#[cold]
-fn fail_all(
-    writer: &mut Writer<'_>,
-    writes: &mut WritesInOrder,
-    (places, error): (&[usize], &WriteError),
-    began: Instant,
-    called: &mut Vec<usize>,
-) -> Result<(), CloseReason> {
-    let (settings, topology) = (&writer.context.settings, &*writer.context.topology);
-    match error {
-        WriteError::Region(ProposeError::Unknown { .. }) => {
-            if settings.config.disconnect_on_unknown {
-                return Err(CloseReason::OutcomeUnknown);
-            }
-            called.extend(places);
-        }
-        // The rest of the batch must not wait as long again. A full queue refuses at once, and says
-        // nothing about the next write.
-        WriteError::Region(error @ ProposeError::Busy { .. })
-            if began.elapsed() >= settings.config.write_timeout / 4 =>
-        {
-            writer.routes.wait.busy = Some(write_refused(topology, 0, error).into());
-        }
-        _ => {}
-    }
-    for &place in places {
-        let slot = writes.write(place).map_or(0, |write| write.slot);
-        let answer = match error {
-            WriteError::Locked(reply) => WriteAnswer::Rejected(reply.clone()),
-            WriteError::Region(error) => failed(topology, slot, error),
-        };
-        writes.answer(place, answer);
-    }
-    Ok(())
-}
-
-/// Appends the replies that are known, in the client's order; each is dropped as soon as it is
-/// copied, because together they may be large.
-fn answer_writes(
-    mut responder: Responder<'_>,
-    writes: &mut WritesInOrder,
-) -> Result<(), CloseReason> {
-    while let Some((call, answer)) = writes.next_answer() {
-        responder.finish(call, answer.into_outcome());
-        responder.link.send_excess()?;
-    }
-    Ok(())
-}
-
-/// Counts the calls of a round; each took an equal share of its time.
-fn count_writes(mut responder: Responder<'_>, writes: &mut WritesInOrder, places: &[usize]) {
-    if places.is_empty() {
-        return;
-    }
-    let share = responder.lap() / u32::try_from(places.len()).unwrap_or(u32::MAX);
-    let link = responder.link;
-    for place in places {
-        if let Some(write) = writes.write(*place) {
-            link.stats.count(&link.context.stats, write.call.position, 1, share);
-            count_slot(link, write.call, write.slot, Use::Write);
-        }
-    }
-}
-
-/// Whether nothing happened: then the command was rejected, not called, as Redis counts it.
-pub(crate) fn is_refusal(error: &ProposeError) -> bool {
-    !matches!(error, ProposeError::Unknown { .. })
-}
-
-/// The answer to a command that came back with an error.
-fn failed(topology: &dyn Topology, slot: u16, error: &ProposeError) -> WriteAnswer {
-    let reply = write_refused(topology, slot, error);
-    if is_refusal(error) { WriteAnswer::Rejected(reply) } else { WriteAnswer::Called(reply) }
-}
-
 /// Proposes the groups, all at the same time, and waits until every Region has answered.
 pub(crate) async fn propose_all(mut groups: Vec<Proposal<'_>>) -> Vec<GroupOutcome> {
     if let [group] = &mut groups[..] {
@@ -453,27 +352,5 @@ impl round::RoundPart for Proposal<'_> {
     async fn run(mut self) -> GroupOutcome {
         let outcome = self.propose().await;
         (self.places, outcome)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::FixedTopology;
-
-    /// As `redis-server` 7.0.15 counts them: what it refuses with OOM, MOVED or TRYAGAIN is a
-    /// rejected call and no call.
-    #[test]
-    fn a_write_that_has_not_happened_counts_as_rejected() {
-        let is_rejected = |error: ProposeError| {
-            matches!(failed(&FixedTopology, 1, &error), WriteAnswer::Rejected(_))
-        };
-        assert!(is_rejected(ProposeError::NotLeader { region: 1, leader: Some(7) }));
-        assert!(is_rejected(ProposeError::NotReady { region: 1, why: "it moves" }));
-        assert!(is_rejected(ProposeError::Busy { region: 1, waiting: 1 }));
-        assert!(is_rejected(ProposeError::NoSpace));
-        assert!(is_rejected(ProposeError::TooBig { bytes: 2, limit: 1 }));
-        assert!(is_rejected(ProposeError::Stopped { region: 1, why: "it ended".into() }));
-        assert!(!is_rejected(ProposeError::Unknown { why: "it went away".into() }));
     }
 }

@@ -12,6 +12,8 @@
 //!
 //! A flush and a step of a transaction load nothing, so they only ask [`Leader::admit`].
 
+use std::collections::BTreeSet;
+
 use neokv_commands::machine::loads::add_request;
 use neokv_engine::read_pool::Purpose;
 use neokv_engine::reserve::Shortage;
@@ -22,6 +24,7 @@ use super::loads::{self, Loaded};
 use super::proposal::Proposal;
 use super::{Leader, indexing};
 use crate::error::CommandError;
+use crate::evaluate::joined::{is_joined, only_joins};
 use crate::machine::LogCommand;
 use crate::server::Context;
 
@@ -45,16 +48,32 @@ pub(crate) struct Refused {
 }
 
 impl Leader<'_> {
+    /// Whether its writes wait for something that its reads do not.
+    pub(crate) fn is_held_up(&self) -> bool {
+        let id = self.descriptor().id;
+        self.context.services.scripts.check_not_busy(id).is_err()
+            || self.context.store.region(id).is_some_and(|region| region.held_up_by().is_some())
+    }
+
     /// Whether it takes a write now. One in another store decides when the write arrives.
     ///
     /// # Errors
     /// It may need more space on a disk that is nearly full, a script has the Region busy, or a
     /// restore has begun since the write was accepted.
     pub(crate) fn admit(&self, write: &LogCommand) -> Result<(), CommandError> {
-        let context = self.context;
         if self.to.is_elsewhere() {
             return Ok(());
         }
+        match self.check_writable(write) {
+            // Reads and messages pass a full disk and a busy script.
+            Err(_) if only_joins(write) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    #[inline]
+    fn check_writable(&self, write: &LogCommand) -> Result<(), CommandError> {
+        let context = self.context;
         if context.schema.is_loading() {
             return Err(CommandError::custom(crate::access::schema::LOADING));
         }
@@ -81,7 +100,7 @@ impl Checks {
     /// Checks the proposals that this store will run. Some may be empty afterwards.
     ///
     /// # Errors
-    /// The disk has not delivered their rows in time.
+    /// The disk has not delivered their rows in time, and no write can do without it.
     pub(crate) async fn run(
         &mut self,
         proposals: &mut [Proposal<'_>],
@@ -102,7 +121,40 @@ impl Checks {
         else {
             return Ok(());
         };
-        Box::pin(self.load(first, proposals, loaded)).await
+        match Box::pin(self.load(first, proposals, loaded)).await {
+            Ok(()) => Ok(()),
+            Err(error) => Box::pin(self.refuse_cold(proposals, error)).await,
+        }
+    }
+
+    /// Refuses the writes whose rows are still missing, or fails if that leaves none. A read that
+    /// has joined them stays: it never waits for the disk, but comes back.
+    async fn refuse_cold(
+        &mut self,
+        proposals: &mut [Proposal<'_>],
+        error: CommandError,
+    ) -> Result<(), CommandError> {
+        let mut cold = BTreeSet::new();
+        let mut has_warm = false;
+        for Proposal { leader, places, commands, terms, .. } in proposals.iter() {
+            let writes = places.iter().zip(commands).filter(|(_, command)| !is_joined(command));
+            for (place, write) in writes {
+                if !leader.to.is_elsewhere()
+                    && loads::needs_load(leader.context, terms.origin.namespace, write).await
+                {
+                    cold.insert(*place);
+                } else {
+                    has_warm = true;
+                }
+            }
+        }
+        if !has_warm {
+            return Err(error);
+        }
+        for proposal in proposals {
+            self.refuse(proposal, |place, _| cold.contains(&place).then(loads::too_slow));
+        }
+        Ok(())
     }
 
     /// Also for the Regions that are led elsewhere, if their replicas here index the same keys.
@@ -119,19 +171,30 @@ impl Checks {
 
     #[inline]
     fn admit(&mut self, proposal: &mut Proposal<'_>) {
-        let Proposal { leader, places, commands, .. } = proposal;
+        let Proposal { leader, places, commands, .. } = &*proposal;
         assert_eq!(places.len(), commands.len(), "a reply would reach the wrong command");
-        let region = leader.descriptor().id;
         if commands.iter().all(|command| leader.admit(command).is_ok()) {
             return;
         }
+        let leader = Leader::new(leader.context, leader.to.clone());
+        self.refuse(proposal, |_, command| leader.admit(command).err());
+    }
+
+    /// Takes those commands out of a proposal for which there is an error.
+    fn refuse(
+        &mut self,
+        proposal: &mut Proposal<'_>,
+        error_of: impl Fn(usize, &LogCommand) -> Option<CommandError>,
+    ) {
+        let Proposal { leader, places, commands, .. } = proposal;
+        let region = leader.descriptor().id;
         for (place, command) in std::mem::take(places).into_iter().zip(std::mem::take(commands)) {
-            match leader.admit(&command) {
-                Ok(()) => {
+            match error_of(place, &command) {
+                None => {
                     places.push(place);
                     commands.push(command);
                 }
-                Err(error) => self.refused.push(Refused { place, region, error }),
+                Some(error) => self.refused.push(Refused { place, region, error }),
             }
         }
     }

@@ -110,12 +110,7 @@ impl Loaded {
         }
         let timeout = self.timeout.unwrap_or_else(|| timeout(context));
         let deadline = Instant::now() + timeout;
-        let charge = context.services.tenants().quota(namespace).map(|quota| -> Charge {
-            Arc::new(move |time| quota.ran(std::time::Instant::now(), time))
-        });
-        let tenant = context.services.databases.owner(namespace);
-        let now_ms = crate::process::clock::now_us() / 1000;
-        let request = LoadRequest { tenant, purpose, now_ms, deadline, charge };
+        let request = load_request(context, namespace, purpose, deadline);
         if context.store.loader().load(request, add).await.is_err() {
             // Otherwise a pipeline would wait once for each command.
             self.timeout = Some(Duration::ZERO);
@@ -124,6 +119,26 @@ impl Loaded {
         self.skips_loads = !timeout.is_zero() && Instant::now() >= deadline;
         Ok(())
     }
+}
+
+/// Whether a request would have to wait for the loader.
+pub(super) async fn needs_load(context: &Context, namespace: u32, request: &LogCommand) -> bool {
+    let at_once = load_request(context, namespace, Purpose::Advance, Instant::now());
+    context.store.loader().load(at_once, |plan| add_request(plan, request)).await.is_err()
+}
+
+fn load_request(
+    context: &Context,
+    namespace: u32,
+    purpose: Purpose,
+    deadline: Instant,
+) -> LoadRequest {
+    let charge = context.services.tenants().quota(namespace).map(|quota| -> Charge {
+        Arc::new(move |time| quota.ran(std::time::Instant::now(), time))
+    });
+    let tenant = context.services.databases.owner(namespace);
+    let now_ms = crate::process::clock::now_us() / 1000;
+    LoadRequest { tenant, purpose, now_ms, deadline, charge }
 }
 
 /// Whether commands that cannot try memory first are loaded before they run.
@@ -139,6 +154,10 @@ fn timeout(context: &Context) -> Duration {
 
 fn refusal(context: &Context) -> CommandError {
     context.store.read_pool().count_refusal();
+    too_slow()
+}
+
+pub(super) fn too_slow() -> CommandError {
     CommandError::custom(TOO_SLOW)
 }
 

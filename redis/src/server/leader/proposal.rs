@@ -11,6 +11,7 @@ use neokv_resp::Reply;
 use tokio::time::Instant;
 
 use super::Leader;
+use crate::evaluate::joined::only_joins;
 use crate::machine::{LogCommand, RedisMachine};
 use crate::server::remote::{Origin, refusal};
 use crate::server::routing::destination::{Destination, Replica, WriteOutcome};
@@ -134,6 +135,12 @@ impl<'c> Proposal<'c> {
     #[inline]
     pub(crate) fn may_publish(&self) -> bool {
         !self.leader.to.is_elsewhere() && self.leader.context.services.may_publish(&self.commands)
+    }
+
+    /// Whether it has no write, but only reads and messages that were meant to join some.
+    #[inline]
+    pub(crate) fn lacks_writes(&self) -> bool {
+        !self.is_for_snapshot && self.commands.iter().all(only_joins)
     }
 
     /// Says who has sent each command.

@@ -2,9 +2,9 @@
 //! leads it.
 //!
 //! ```text
-//! received   GET a   GET b   GET c   GET d       SET a 1
-//! asked      Region 1 for a and c, Region 2 for b and d, at the same time
-//! answered   a       b       c       d           then the write begins
+//! received   GET a   GET b   GET c   GET d
+//! asked      Region 1 for a and c, Region 2 for b and d, at the same time     in cluster mode
+//! answered   a       b       c       d
 //! ```
 //!
 //! Each Region is asked once for all of them. If each read waited for the one before it, a pipeline
@@ -14,26 +14,38 @@
 //! node answers as many of the first ones as fit into a message of limited size; for the others it
 //! is asked again when it is their turn. A read that is refused, or has a reply that is too large
 //! for such a message, begins anew in its turn, alone.
+//!
+//! Outside cluster mode the [`order`] holds between Regions too. Otherwise `GET b; GET a` could see
+//! another client's write of `b` without its earlier one of `a`.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use neokv_resp::Reply;
 use tokio::time::Instant;
 
 use crate::command::Args;
+use crate::command::declare::keys::keys;
 use crate::command::declare::{ReadHandler, ReadMode};
+use crate::evaluate::groups::Requests;
+use crate::evaluate::joined::is_short_read;
+use crate::machine::LogCommand;
 use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::driver::{Failed, RouteWait};
 use crate::server::exchange::Exchange;
+use crate::server::execution::order::{self, Footprint, RoundLimit, Stretch};
 use crate::server::execution::reads::RoutedRead;
 use crate::server::leader::Leader;
 use crate::server::leader::loads::LOOK_AHEAD;
 use crate::server::leader::read::{Granted, Part, Reads};
 use crate::server::remote::Origin;
+use crate::server::responder::{Outcome, count_slot};
+use crate::server::spanning::coordinator;
 use crate::server::{ServerLimits, admission};
 use crate::session::{ReplyMode, Session};
+use crate::state::stats::Use;
 
 /// Reads that may wait together.
 const MOST: usize = 1024;
@@ -77,6 +89,13 @@ impl WaitingReads {
         self.reads.push_back(WaitingRead { call, how, args, part });
     }
 
+    /// Takes all out if each may join writes, and otherwise none.
+    pub(crate) fn take_if_short(&mut self) -> impl Iterator<Item = (Call, Vec<Bytes>)> + use<> {
+        let are_short = self.reads.iter().all(WaitingRead::is_short);
+        let taken = if are_short { std::mem::take(self) } else { WaitingReads::default() };
+        taken.reads.into_iter().map(|read| (read.call, read.args))
+    }
+
     /// Whether as many wait as may.
     pub(crate) fn is_full(&self, limits: &ServerLimits) -> bool {
         self.reads.len() >= MOST || self.bytes >= limits.pipeline_bytes
@@ -86,6 +105,19 @@ impl WaitingReads {
 impl WaitingRead {
     fn region(&self) -> u64 {
         self.part.destination.descriptor.id
+    }
+
+    fn is_short(&self) -> bool {
+        is_short_read(self.call.command, &self.args)
+    }
+
+    fn footprint(&self) -> Footprint {
+        Footprint {
+            region: Some(self.region()),
+            may_span: false,
+            keys: keys(self.call.command.keys, &self.args).count(),
+            bytes: self.args.iter().map(Bytes::len).sum(),
+        }
     }
 }
 
@@ -108,7 +140,16 @@ pub(crate) async fn answer_in_turn(
     let mut granted = Answers::new();
     // How many reads at the end of the queue have not been loaded ahead.
     let mut unloaded = reads.len();
+    // `None` while the reads form no groups.
+    let mut group_limit = exchange.context.services.may_span().then(RoundLimit::default);
     while let Some(region) = reads.front().map(WaitingRead::region) {
+        if order::is_total(&exchange.context) && !granted.contains_key(&region) {
+            // An earlier permission could show less than a read of another Region has seen since.
+            granted.clear();
+            if answer_as_group(exchange, &mut reads, &mut group_limit).await? {
+                continue;
+            }
+        }
         let Exchange { link, session, routes, .. } = exchange;
         // One that the batch has waited for long enough refuses each read at once.
         if !granted.contains_key(&region) && routes.wait.unready(region).is_none() {
@@ -116,6 +157,7 @@ pub(crate) async fn answer_in_turn(
         }
         let Some(WaitingRead { call, how, args, part }) = reads.pop_front() else { break };
         exchange.args = args;
+        count_slot(&mut exchange.link, call, part.slot, Use::Read);
         let mut reader = exchange.reader(call, how);
         let next = next_part(&mut granted, &part, reader.request.seed);
         let following = || {
@@ -151,6 +193,47 @@ pub(crate) async fn answer_in_turn(
     Ok(())
 }
 
+/// Runs the first reads as of one instant, if they change Regions so often that this is faster.
+/// Returns whether it has tried.
+async fn answer_as_group(
+    exchange: &mut Exchange,
+    reads: &mut VecDeque<WaitingRead>,
+    group_limit: &mut Option<RoundLimit>,
+) -> Result<bool, CloseReason> {
+    // A group would wait again for the Region that the batch has given up on.
+    let has_time = !exchange.routes.wait.is_over();
+    let Some(limit) = group_limit.as_mut().filter(|_| has_time) else { return Ok(false) };
+    let short = reads.iter().take(limit.get()).take_while(|read| read.is_short());
+    let stretch = Stretch::of(short.map(WaitingRead::footprint));
+    if !stretch.is_scattered() {
+        // The limit has shrunk for the sake of a few reads, which run in rounds now.
+        limit.note(1, 1);
+        return Ok(false);
+    }
+    let origin = Origin::of(&exchange.context, &exchange.session);
+    let mut requests = Requests::default();
+    for WaitingRead { call, args, .. } in reads.iter().take(stretch.len) {
+        let namespace = origin.namespace;
+        let read = LogCommand::Client { namespace, command: call.command, args: args.clone() };
+        requests.push(read, None);
+    }
+    let replies = coordinator::read_together(&exchange.link, origin, requests).await?;
+    // The first has no budget. It may have met a limit that holds only across Regions.
+    let Some(replies) = replies.filter(|it| !it.first().is_some_and(Reply::is_error)) else {
+        *group_limit = None;
+        return Ok(false);
+    };
+    limit.note(stretch.len, replies.len());
+    for reply in replies {
+        let read = reads.pop_front().ok_or(CloseReason::Panicked)?;
+        exchange.args = read.args;
+        count_slot(&mut exchange.link, read.call, read.part.slot, Use::Read);
+        exchange.finish(read.call, Outcome::Reply(Ok(reply)));
+        admission::relieve(&mut exchange.link, &exchange.session).await?;
+    }
+    Ok(true)
+}
+
 /// Asks the Regions that have not answered yet, each for all reads that wait for it.
 async fn ask_regions(
     link: &Link,
@@ -161,7 +244,10 @@ async fn ask_regions(
 ) -> Result<(), CloseReason> {
     let is_asked = |region: u64| !granted.contains_key(&region) && wait.unready(region).is_none();
     let mut groups: Vec<(&WaitingRead, Vec<&Args>)> = Vec::new();
-    for read in reads.iter().filter(|read| is_asked(read.region())) {
+    let first = reads.front().map(WaitingRead::region);
+    let has_turn =
+        |read: &&WaitingRead| !order::is_total(&link.context) || Some(read.region()) == first;
+    for read in reads.iter().take_while(has_turn).filter(|read| is_asked(read.region())) {
         match groups.iter_mut().rev().find(|(first, _)| first.region() == read.region()) {
             Some((_, commands)) => commands.push(&read.args),
             None => groups.push((read, vec![&read.args])),

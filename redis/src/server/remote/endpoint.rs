@@ -27,6 +27,7 @@ use crate::command::declare::keys::keys;
 use crate::command::{Args, Command, Handler};
 use crate::error::CommandError;
 use crate::evaluate::is_read_only;
+use crate::evaluate::joined::only_joins;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement};
 use crate::peers::rpc::{
@@ -254,8 +255,7 @@ fn accept<'a>(
     let level = context.store.config().level.get();
     for (command, args) in calls {
         command.check_level(level)?;
-        let kind =
-            if matches!(command.handler, Handler::Read(..)) { Use::Read } else { Use::Write };
+        let kind = Use::of(command);
         let first = keys(command.keys, args).next();
         first.into_iter().for_each(|key| context.stats.count_forwarded(slot_of(key), kind));
     }
@@ -353,9 +353,18 @@ async fn write(
     (arrived, mut requesters): Arrived,
 ) -> Result<Outcomes, Refusal> {
     let (region, count) = (region(context, head.region)?, arrived.len());
+    let joins = Vec::from_iter(arrived.iter().map(only_joins));
+    // The reads and messages come back, and the proxy runs them without the writes.
+    let refuse_all = |refusal: &Reply| {
+        let outcome = |joins: &bool| match joins {
+            true => Outcome::Misrouted,
+            false => Outcome::Reply(refusal.clone()),
+        };
+        Vec::from_iter(joins.iter().map(outcome))
+    };
     let _share = match context.services.tenants().reserve_writes(head.namespace, &arrived) {
         Ok(share) => share,
-        Err(error) => return Ok(vec![Outcome::Reply(error.reply()); count]),
+        Err(error) => return Ok(refuse_all(&error.reply())),
     };
     let owner = context.services.databases.owner(head.namespace);
     let mut terms = Terms::unattended(Origin::direct(head.namespace, head.protocol));
@@ -378,14 +387,18 @@ async fn write(
     proposal.attach(Attachments::new(admitted));
     let may_publish = proposal.may_publish();
     delay_at(Place::Forwarded).await;
+    if !checks.refused.is_empty() && proposal.lacks_writes() {
+        // What has refused the writes might hold these up.
+        return Ok(with_refusals(count, checks, std::iter::repeat(Outcome::Misrouted)));
+    }
     let done = match proposal.propose().await {
         Ok(progress) => progress.done,
-        Err(WriteError::Locked(_)) => return Ok(vec![Outcome::Reply(locked()); count]),
+        Err(WriteError::Locked(_)) => return Ok(refuse_all(&locked())),
         // A refusal would not carry the cause, and the proxy would try again.
         Err(WriteError::Region(error @ ProposeError::NotReady { .. }))
             if region.held_up_by().is_some() =>
         {
-            vec![Done::Reply(write_refused(&*context.topology, 0, &error)); count]
+            return Ok(refuse_all(&write_refused(&*context.topology, 0, &error)));
         }
         Err(WriteError::Region(error)) => return Err(error.into()),
     };
@@ -393,16 +406,25 @@ async fn write(
         // The client's next message may take another way, and must not overtake these.
         context.services.peers.acknowledged(owner).await;
     }
-    let mut done = done.into_iter().map(|done| match done {
+    let done = done.into_iter().map(|done| match done {
         Done::Reply(reply) => Outcome::Reply(reply),
         Done::Misrouted { .. } => Outcome::Misrouted,
         Done::Needs { slot } => Outcome::Needs { slot },
     });
+    Ok(with_refusals(count, checks, done))
+}
+
+/// Puts the refusals of `count` requests between the outcomes of those that were admitted.
+fn with_refusals(
+    count: usize,
+    checks: Checks,
+    mut done: impl Iterator<Item = Outcome<Reply>>,
+) -> Outcomes {
     // Up to the first one that has not been carried out, because the entry was full.
     let mut refused = checks.refused.into_iter().peekable();
     let outcomes = (0..count).map_while(|place| match refused.next_if(|it| it.place == place) {
         Some(refused) => Some(Outcome::Reply(refused.error.reply())),
         None => done.next(),
     });
-    Ok(outcomes.collect())
+    outcomes.collect()
 }

@@ -8,6 +8,7 @@ use neokv_resp::Protocol;
 
 use crate::command::declare::Role;
 use crate::command::{Args, Handler, table};
+use crate::evaluate::joined::{is_message, is_short_read};
 use crate::machine::{LogCommand, Statement, Transaction};
 use crate::peers::rpc::wait_end::End;
 use crate::peers::rpc::{
@@ -89,8 +90,11 @@ pub(crate) fn is_plain_read(request: &LogCommand) -> bool {
 
 /// Whether a Region's proposer takes the request.
 pub(crate) fn is_proposal(request: &LogCommand) -> bool {
-    let LogCommand::Client { command, .. } = request else { return true };
-    command.is_write() || matches!(command.handler, Handler::Evaluated)
+    let LogCommand::Client { command, args, .. } = request else { return true };
+    command.is_write()
+        || matches!(command.handler, Handler::Evaluated)
+        || is_short_read(command, args)
+        || is_message(command)
 }
 
 pub(crate) fn encode_block(statement: &Statement, terms: WaitTerms) -> Block {

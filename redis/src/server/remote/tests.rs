@@ -402,7 +402,7 @@ async fn only_the_leader_answers_and_only_what_it_understands() {
         (Bytes::from_static(b"\x01GET a"), "run the same release on all nodes"),
         (Bytes::from_static(b"\x03GET a"), "malformed protobuf field"),
         (request(Body::Read, head, &["SET a 1"]), "cannot run the forwarded command \"SET\""),
-        (request(Body::Write, head, &["GET a"]), "cannot run the forwarded command \"GET\""),
+        (request(Body::Write, head, &["KEYS a"]), "cannot run the forwarded command \"KEYS\""),
         (request(Body::Write, head, &["SET a"]), "cannot run the forwarded command \"SET\""),
         (request(Body::Read, head, &["PING"]), "cannot run the forwarded command \"PING\""),
         (request(Body::Read, head, &["none"]), "cannot run the forwarded command"),

@@ -182,7 +182,7 @@ impl Router {
     }
 
     /// The Region of a slot: a known one, or a new look-up.
-    fn find(
+    pub(crate) fn find(
         &mut self,
         context: &Context,
         command: &Command,

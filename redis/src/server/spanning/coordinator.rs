@@ -104,6 +104,35 @@ pub(crate) async fn run(
     })
 }
 
+/// Makes one attempt to run reads as of one instant. Returns the replies of the first ones: none
+/// after a conflict with a write. `None` if another attempt would probably fail too.
+pub(crate) async fn read_together(
+    link: &Link,
+    origin: Origin,
+    reads: Requests,
+) -> Result<Option<Vec<Reply>>, CloseReason> {
+    let group = Arc::new(Group::new(&link.context, origin, reads));
+    // In a task of its own, which ends the watches even if the client leaves.
+    let reading = tokio::spawn(async move {
+        let all = Participants::new(Arc::clone(&group.context), origin);
+        let outcome = SpanningRead::new(all).attempt(&group).await;
+        group.notes.unindexed.move_to(group.context.evaluator.index_queue());
+        outcome
+    });
+    let counts = &link.context.services;
+    Ok(match link.while_open(reading).await?.map_err(|_| CloseReason::Panicked)? {
+        Ok(replies) => {
+            counts.spanning_reads.fetch_add(1, Ordering::Relaxed);
+            Some(replies)
+        }
+        Err(Failure::Conflict) => {
+            counts.spanning_conflicts.fetch_add(1, Ordering::Relaxed);
+            Some(Vec::new())
+        }
+        Err(_) => None,
+    })
+}
+
 /// Locks a namespace in all Regions, for a flush. After a refusal nothing has happened.
 pub(crate) async fn lock_keyspace(
     link: &Link,

@@ -143,11 +143,32 @@ async fn before_scan(
 ) -> Waited<'_> {
     let mut locked = locked_keys(context, slots, |it| it == stored);
     locked.extend(region_locks(context, slots.start, stored));
+    until_all_released(context, &locked, deadline).await?;
+    Ok(context.evaluator.contention.claims())
+}
+
+/// Waits before the keys of a namespace are counted. A transaction is answered once it has
+/// committed, but its keys count only when their locks are gone.
+pub(crate) async fn before_count(
+    context: &Context,
+    owner: u32,
+    deadline: Instant,
+) -> Result<(), CommandError> {
+    let is_owned = |stored| context.services.databases.owner(stored) == owner;
+    until_all_released(context, &locked_keys(context, SlotRange::ALL, is_owned), deadline).await
+}
+
+/// Waits until each of these keys has another holder than now, or none.
+async fn until_all_released(
+    context: &Context,
+    locked: &[Bytes],
+    deadline: Instant,
+) -> Result<(), CommandError> {
     let holders = Vec::from_iter(locked.iter().map(|key| holder(context, key)));
     for (key, holder) in locked.iter().zip(holders) {
         until_released(context, key, holder, deadline).await?;
     }
-    Ok(context.evaluator.contention.claims())
+    Ok(())
 }
 
 /// Waits until a Region has no lock in a namespace, and holds back new transactions meanwhile.

@@ -17,6 +17,9 @@ pub enum Role {
     Resets,
     /// Changes the database of the commands after it, also in a transaction or script.
     Selects,
+    /// Depends on no earlier write, and changes nothing that one depends on. So it runs without
+    /// waiting for their commit.
+    IgnoresWrites,
     /// Lets the next command be served by a follower.
     Asks,
     /// Allowed while a RESP2 client has subscriptions.
@@ -75,6 +78,8 @@ pub enum Role {
     DescribesNode,
     /// Walks the slots by a cursor.
     ScansSlots,
+    /// Walks a key by a cursor, whose position the place that runs it remembers.
+    IssuesCursors,
     /// Lists the keys of all Regions as of one instant.
     ListsKeys,
     /// Draws a key in each Region. The connection draws one of these by their numbers of keys.

@@ -17,19 +17,39 @@ use crate::keyspace::View;
 const MAX_DRAWS: usize = 64;
 
 pub(super) fn randomkey(view: &View<'_>, _: &Args) -> CommandResult {
-    let mut slots = Vec::new();
-    view.count_by_slot(|slot, keys| slots.push((slot, keys)))?;
+    let mut scanned = Vec::new();
+    if view.keys_in_memory(view.slots()).is_none() {
+        view.count_by_slot(|slot, keys| scanned.push((slot, keys)))?;
+    }
     let mut random = view.random();
     for _ in 0..MAX_DRAWS {
-        let Some(&(slot, keys)) = draw_by_weight(&slots, |(_, keys)| *keys, &mut random) else {
-            return Ok(Reply::Nil);
-        };
+        let drawn = draw_by_weight(&scanned, |(_, keys)| *keys, &mut random).map(|(slot, _)| *slot);
+        let Some(slot) = drawn.or_else(|| draw_slot(view, &mut random)) else { break };
+        let keys = view.slot_keys(slot)?;
+        // Its first key is newer than the view.
+        if keys == 0 {
+            continue;
+        }
         // The counts include the keys that have expired but are not yet removed.
         if let Some(row) = live_row_at(view, slot, random.below(keys))? {
             return name_in(&row);
         }
     }
     any_live_row(view, &mut random)?.map_or(Ok(Reply::Nil), |row| name_in(&row))
+}
+
+/// A slot, with a chance in proportion to its keys, by halving the Region. `None` if there is no
+/// key, or the counts are not in memory.
+fn draw_slot(view: &View<'_>, random: &mut SplitMix64) -> Option<u16> {
+    let mut slots = view.slots();
+    while slots.end - slots.start > 1 {
+        let middle = slots.start.midpoint(slots.end);
+        let lower = SlotRange { end: middle, ..slots };
+        let upper = SlotRange { start: middle, ..slots };
+        let halves = [(lower, view.keys_in_memory(lower)?), (upper, view.keys_in_memory(upper)?)];
+        slots = draw_by_weight(&halves, |(_, keys)| *keys, random)?.0;
+    }
+    Some(slots.start)
 }
 
 /// One of `choices`, with a chance in proportion to its weight; `None` if all weights are 0.

@@ -274,6 +274,10 @@ pub fn scan_elements(
         return Ok(page_reply(0, Vec::new()));
     };
     let (options, only_names) = ScanOptions::of_collection(args, kind)?;
+    if options.filters() {
+        // Matching may take longer than the rows tell, so no budget covers it.
+        view.expect_rows(u64::MAX)?;
+    }
     if only_names {
         return elements_page(view, &collection, cursor, &options, |items, name, _| {
             items.push(Reply::bulk(Bytes::copy_from_slice(name)));
