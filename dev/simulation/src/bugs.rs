@@ -75,7 +75,7 @@ pub const BUGS: &[Bug] = &[
         name: "a watch misses an expiry during EXEC",
         seeds: (100, "leases"),
         edits: &[[
-            "redis/src/evaluate/run.rs",
+            "redis/src/evaluate/transaction.rs",
             "!self.draft.view(OPEN_NAMESPACE).is_expired(ms)",
             "ms > self.draft.now_ms()",
         ]],
@@ -191,7 +191,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "an interrupted joint change stays",
-        seeds: (100, "LostQuorum"),
+        seeds: (1200, "InterruptedMove"),
         edits: &[["raftstore/src/store/janitor.rs", "region.is_half_changed()", "false"]],
     },
     Bug {
@@ -199,7 +199,7 @@ pub const BUGS: &[Bug] = &[
         seeds: (100, "Reshaping"),
         edits: &[[
             "redis/commands/src/machine/mod.rs",
-            "!belongs_here(cx, command, args)",
+            "!self.belongs_here(cx, command, args)",
             "false",
         ]],
     },
@@ -263,7 +263,7 @@ pub const BUGS: &[Bug] = &[
         name: "a broken watch holds",
         seeds: (100, "transfers"),
         edits: &[[
-            "redis/src/evaluate/run.rs",
+            "redis/src/evaluate/transaction.rs",
             "interests.hold_until((self.region(), self.tenure()), watches)",
             "interests.hold_until((self.region(), self.tenure()), &[])",
         ]],
@@ -360,7 +360,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "an old collection counts as new",
-        seeds: (100, "model"),
+        seeds: (400, "model"),
         edits: &[[
             "redis/commands/src/machine/mod.rs",
             "base..clock",

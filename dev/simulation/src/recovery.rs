@@ -22,6 +22,9 @@ const BOUND_MS: u64 = 240_000;
 /// By this time, a cluster without faults has placed its leaders for good.
 const SETTLED_MS: u64 = 30_000;
 
+/// How long a group with a leader may stay in a joint configuration, an election included.
+const JOINT_MS: u64 = 20_000;
+
 /// How often the replicas are compared before that counts as impossible.
 const COMPARISONS: usize = 3;
 
@@ -39,6 +42,9 @@ pub async fn check(
     operator: &Operator,
     reader: Client,
 ) -> Result<BTreeMap<u64, String>, String> {
+    if scenario.plot == Some(Plot::InterruptedMove) {
+        check_changes_ended()?;
+    }
     if scenario.plot.is_some() {
         check_replaced(&operator.describe().await)?;
     }
@@ -58,6 +64,21 @@ pub async fn check(
         Some((it.id, it.store.as_ref()?.labels.first()?.value.clone()))
     };
     Ok(known.stores.iter().filter_map(zone).collect())
+}
+
+/// A group finishes a change of voters by itself. Until then it needs two majorities.
+fn check_changes_ended() -> Result<(), String> {
+    trace::with(|events| {
+        let mut latest = BTreeMap::new();
+        for event in events.iter().filter(|it| it.message == "applied a configuration") {
+            latest.insert(event.field("region"), event);
+        }
+        let is_overdue = |it: &&trace::Event| it.at_ms + JOINT_MS < clock::now_ms();
+        match latest.into_values().filter(is_overdue).find(|it| it.is_joint()) {
+            Some(event) => Err(format!("a Region is still in a joint configuration: {event}")),
+            None => Ok(()),
+        }
+    })
 }
 
 /// A plot loses its stores so early that they must have no voters by the end of the faults.

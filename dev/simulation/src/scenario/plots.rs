@@ -6,7 +6,7 @@ use fastrand::Rng;
 use neokv_engine::simulation::Place;
 
 use super::journal::{UNREAD_MS, UNWRITTEN_MS, end_of};
-use super::{DataPath, FAULTS, Fault, Kind, Moment, Scenario, Workload, pick};
+use super::{DataPath, FAULTS, Fault, Kind, METAS, Moment, Scenario, Workload, pick};
 
 /// When the clients of [`Plot::LostQuorum`] are silent. The survivors then have every write, so
 /// that `recover` may lose none. The operator must have seen the cluster before a write wakes it.
@@ -19,6 +19,8 @@ pub enum Plot {
     RestlessMeta,
     /// Most stores are lost, and the operator recovers their Regions.
     LostQuorum,
+    /// All stores fail in a joint change of voters, which the meta servers are not there to finish.
+    InterruptedMove,
     /// A store catches up by slow snapshots while its Regions split.
     SlowSnapshots,
     /// Regions split and merge under requests that are half done.
@@ -84,6 +86,7 @@ impl Scenario {
             9 => (Plot::SlowSnapshots, 3, 3),
             12 => (Plot::DeposedLeaders, 3, 3),
             14 if seed % 40 == 34 => (Plot::NoisyLoad, 3, 3),
+            15 if seed % 120 == 115 => (Plot::InterruptedMove, 4, 3),
             15 => pick(rng, [3, 5, 5].map(|count| (Plot::LostQuorum, count, count))),
             16 if seed % 40 == 16 => (Plot::LostReplies, 3, 3),
             17 => (Plot::HungApply, 3, 3),
@@ -103,6 +106,7 @@ impl Scenario {
             Plot::RestlessMeta => self.restless_meta(rng),
             Plot::StalledIndexers => self.stalled_indexers(rng),
             Plot::LostQuorum => self.lost_quorum(rng),
+            Plot::InterruptedMove => self.interrupted_move(),
             Plot::SlowSnapshots => self.slow_snapshots(rng),
             Plot::Reshaping => {
                 self.data_path.workloads = vec![Workload::Append];
@@ -150,18 +154,29 @@ impl Scenario {
 
     fn lost_quorum(&mut self, rng: &mut Rng) {
         let lost = rng.choose_multiple(self.stores(), self.replicas / 2 + 1);
-        let survivors = self.stores().filter(|host| !lost.contains(host)).collect();
         let loss = QUIET_MS.start + rng.u64(12_000..16_000);
         self.faults.extend([
             Fault::new(loss..u64::MAX, Kind::PowerLoss, lost.clone()),
             Fault::new(loss + 6000..loss + 6001, Kind::Recover, lost),
         ]);
-        // The repair only adds a voter, so no later change completes one that is interrupted.
-        let cut = Fault::new(loss..loss + 500, Kind::PowerLoss, survivors);
-        let cuts = pick(rng, [0, 2]);
-        self.faults.extend(vec![Fault { after: Some(Moment::JointChange), ..cut }; cuts]);
         // Every survivor leads a Region.
         (self.regions, self.disk_ms) = (5, 10);
+    }
+
+    fn interrupted_move(&mut self) {
+        self.regions = 1;
+        // The entry that ends the change must not reach a disk.
+        self.disk_ms = 10;
+        let at = FAULTS.start + 4000;
+        // One of the stores has no replica yet, and so can take one.
+        for host in self.stores() {
+            self.faults.push(Fault::new(at..at + 1, Kind::MoveReplica(0), vec![host]));
+        }
+        let cut = Fault::new(at..at + 500, Kind::PowerLoss, self.stores().collect());
+        let no_scheduler = Fault::new(at..FAULTS.end, Kind::Kill, METAS.collect());
+        for fault in [cut, no_scheduler] {
+            self.faults.push(Fault { after: Some(Moment::JointChange), ..fault });
+        }
     }
 
     fn slow_snapshots(&mut self, rng: &mut Rng) {
