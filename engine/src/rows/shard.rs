@@ -7,7 +7,6 @@
 //! arrived  places                            those that are in no group until somebody walks
 //! ```
 
-use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use std::hint::black_box;
 use std::ops::RangeInclusive;
@@ -21,14 +20,14 @@ use neokv_encoding::journal::RowKey;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::filter::Filters;
-use super::group::{Bounds, GroupOf, Groups, SLOT, slot_at};
+use super::group::{Bounds, GroupOf, Groups, slot_at};
 use super::page::Page;
 use super::room::Held;
 use super::row::{Found, Row};
 use super::slab::Slab;
 use super::stats::Lookups;
 use super::{Sight, Value};
-use crate::range::{Direction, FamilyRanges, KeyRange};
+use crate::range::{Direction, FamilyRanges};
 
 /// Parts. Two threads meet at one of them seldom enough.
 pub(crate) const SHARDS: u16 = 64;
@@ -388,18 +387,6 @@ impl Shards {
                 short(hash_of(&self.hasher, family, prefix) >> 32) % u32::from(SHARDS)
             }
         }
-    }
-
-    /// The numbers of the parts that may have rows of these ranges.
-    pub(crate) fn of_ranges(&self, ranges: &[(Family, KeyRange)]) -> BTreeSet<u32> {
-        let only_part = |(family, range): &(Family, KeyRange)| {
-            let slot = range.start.get(..SLOT)?;
-            let group = GroupOf::of(*family, slot);
-            let is_one_group = matches!(group, GroupOf::Slot(_)) && range.end.starts_with(slot);
-            is_one_group.then(|| self.number(*family, group))
-        };
-        let parts: Option<_> = ranges.iter().map(only_part).collect();
-        parts.unwrap_or_else(|| (0..SHARDS.into()).collect())
     }
 
     /// A part, by its number.

@@ -4,15 +4,15 @@
 //! opens until the row cache agrees with RocksDB again. If the disk has no room for those rows, a
 //! write that deletes a range takes them along, and leaves out the ones that it deletes.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::Ordering;
 
 use neokv_encoding::family::Family;
 
-use super::group::GroupOf;
+use super::group::{GroupOf, SLOT};
 use super::pending::Pending;
 use super::row::{Made, Version};
-use super::shard::Shard;
+use super::shard::{SHARDS, Shard, Shards};
 use super::sorted::Behind;
 use super::{Order, Place, RowTable};
 use crate::error::{EngineError, Result};
@@ -190,6 +190,20 @@ impl RowTable {
             order.ages.clear();
         }
         unreleased.retain(|place| !gone.contains(place));
+    }
+}
+
+impl Shards {
+    /// The numbers of the parts that may have rows of these ranges.
+    pub(crate) fn of_ranges(&self, ranges: &[(Family, KeyRange)]) -> BTreeSet<u32> {
+        let only_part = |(family, range): &(Family, KeyRange)| {
+            let slot = range.start.get(..SLOT)?;
+            let group = GroupOf::of(*family, slot);
+            let is_one_group = matches!(group, GroupOf::Slot(_)) && range.end.starts_with(slot);
+            is_one_group.then(|| self.number(*family, group))
+        };
+        let parts: Option<_> = ranges.iter().map(only_part).collect();
+        parts.unwrap_or_else(|| (0..SHARDS.into()).collect())
     }
 }
 

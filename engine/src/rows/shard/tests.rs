@@ -2,6 +2,8 @@
 
 use super::super::row::{Made, Version};
 use super::*;
+use crate::range::KeyRange;
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 #[test]
