@@ -45,6 +45,8 @@ impl ReplayError {
 /// See [`ReplayError`]. What a single Region lacks is in its [`Replayed`].
 pub fn replay<M: StateMachine + Default>(dir: &Path) -> Result<Vec<Replayed>, ReplayError> {
     let engine = Engine::open(dir, &Options { statistics: false, ..Options::default() })?;
+    // The copy must show the orphans of its original, whenever a compaction runs before it closes.
+    std::mem::forget(engine.hold_orphans());
     // A directory that no server has begun to use has no Regions either.
     let store = identity::read(&engine)?.map_or(0, |identity| identity.store_id);
     // What an entry may do is in the entry; the machine's own bounds are for new ones.
