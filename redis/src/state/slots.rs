@@ -96,6 +96,12 @@ struct History {
 }
 
 impl LedSlots {
+    /// As if no slot had been led yet.
+    #[cfg(test)]
+    pub(crate) fn forget(&self) {
+        *self.0.lock() = History::default();
+    }
+
     /// Notes the slots that are led now. Returns them, and those that were lost lately.
     pub(crate) fn and_lost(&self, led: SlotSet) -> SlotSet {
         let now = Instant::now();

@@ -43,6 +43,8 @@ async fn two_masters() -> (Cluster, [BTreeSet<String>; 2]) {
         cluster.create(u64::from(part) + 1, slots, &[1, 2, 3]).await;
         lead(&cluster, u64::from(part) + 1, u64::from(part % 2) + 1).await;
     }
+    // Scans and flushes would also cover a Region whose first election a node has won.
+    (1..=3).for_each(|node| cluster.context(node).services.led_slots.forget());
     let mut clients = [cluster.client(1).await, cluster.client(2).await];
     let mut keys = [BTreeSet::new(), BTreeSet::new()];
     for name in (0..60).map(|number| format!("key:{number}")) {
