@@ -17,7 +17,6 @@ mod threads;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -236,21 +235,23 @@ impl ReadPool {
 
     /// Drops what is queued, and waits for the threads to exit.
     pub fn stop(&self) {
-        for thread in self.close() {
-            let _panicked = thread.join();
-        }
-    }
-
-    fn close(&self) -> Vec<JoinHandle<()>> {
         let state = std::mem::take(&mut *self.0.state.lock());
         let workers = state.classes.into_iter().flat_map(|class| class.workers.into_values());
-        workers.map(|it| it.thread).inspect(|it| it.thread().unpark()).collect()
+        let mut threads = Vec::from_iter(workers.map(|it| it.thread));
+        // A load may hold the last owner of the pool, and its thread cannot wait for itself.
+        threads.retain(|it| it.thread().id() != std::thread::current().id());
+        threads.iter().for_each(|it| it.thread().unpark());
+        for thread in threads {
+            let _panicked = thread.join();
+        }
     }
 }
 
 impl Drop for ReadPool {
+    /// The threads hold the engine. If one of them closed it while the process exits, RocksDB would
+    /// abort.
     fn drop(&mut self) {
-        self.close();
+        self.stop();
     }
 }
 

@@ -237,3 +237,17 @@ fn few_loads_run_at_once_while_rows_are_large() {
     let most = copies.iter().take(40).max().unwrap();
     assert!(most <= 2, "{most}");
 }
+
+#[test]
+fn a_dropped_pool_has_let_go_of_its_engine() {
+    let (dir, pool) = pool(1);
+    let (begin, begun) = mpsc::channel();
+    let slow = move || {
+        begin.send(()).unwrap();
+        std::thread::sleep(Duration::from_millis(200));
+    };
+    submit(&pool, 0, vec![load(slow)]);
+    begun.recv().unwrap();
+    drop(pool);
+    Engine::open(dir.path(), &Options::default()).unwrap();
+}
