@@ -163,6 +163,20 @@ pub fn is_row(key: &[u8]) -> bool {
     matches!(key.first(), Some(&(LOCKS | RECORDS)))
 }
 
+/// The slot and namespace, and the name, of the key that a row or a lock belongs to.
+pub fn owner_of(family: Family, row: &[u8]) -> Option<(&[u8; 6], &[u8])> {
+    let (prefix, rest) = row.split_first_chunk()?;
+    match family {
+        Family::Expire => locked_key(row)?.split_first_chunk(),
+        Family::Metadata => Some((prefix, rest)),
+        Family::Subkey | Family::ZsetScore => {
+            let (length, rest) = rest.split_first_chunk()?;
+            Some((prefix, rest.get(..usize::try_from(u32::from_be_bytes(*length)).ok()?)?))
+        }
+        _ => None,
+    }
+}
+
 /// Whether the value of a record is that of a committed transaction.
 pub fn is_committed(record: &[u8]) -> bool {
     record.get(1) == Some(&1)

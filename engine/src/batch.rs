@@ -29,7 +29,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use neokv_encoding::family::Family;
-use neokv_encoding::spanning;
 use rocksdb::{ReadOptions, WriteBatch};
 
 use crate::cursor::Cursor;
@@ -66,39 +65,42 @@ pub struct Batch<'a> {
     ranges_before: usize,
     /// See [`Batch::discard`].
     pub(crate) discarded: Vec<(Family, KeyRange)>,
-    locks: LockWrites<'a>,
+    tracked: TrackedWrites<'a>,
 }
 
-/// The locks and records that a batch writes. They stay in the index until this is dropped.
-pub(crate) struct LockWrites<'a> {
+/// The tracked rows that a batch writes. For their observer, the writes end when this is dropped.
+pub(crate) struct TrackedWrites<'a> {
     table: &'a RowTable,
-    rows: Vec<Vec<u8>>,
+    keys: Vec<Vec<u8>>,
 }
 
-impl<'a> LockWrites<'a> {
-    pub(crate) fn new(table: &'a RowTable) -> LockWrites<'a> {
-        LockWrites { table, rows: Vec::new() }
+impl<'a> TrackedWrites<'a> {
+    pub(crate) fn new(table: &'a RowTable) -> TrackedWrites<'a> {
+        TrackedWrites { table, keys: Vec::new() }
     }
 
     /// Takes over those of batches that are about to be published.
-    pub(crate) fn take(table: &'a RowTable, batches: &mut [Batch<'_>]) -> LockWrites<'a> {
-        let mut all = LockWrites::new(table);
-        batches.iter_mut().for_each(|batch| all.rows.append(&mut batch.locks.rows));
+    pub(crate) fn take(table: &'a RowTable, batches: &mut [Batch<'_>]) -> TrackedWrites<'a> {
+        let mut all = TrackedWrites::new(table);
+        batches.iter_mut().for_each(|batch| all.keys.append(&mut batch.tracked.keys));
         all
     }
 
     #[cold]
-    pub(crate) fn add(&mut self, row: &[u8]) {
-        self.table.locks.begin_write(row);
-        self.rows.push(row.to_vec());
+    pub(crate) fn add(&mut self, key: &[u8]) {
+        if let Some(tracker) = self.table.observers.tracker() {
+            tracker.observer.begin_write(key);
+            self.keys.push(key.to_vec());
+        }
     }
 }
 
-impl Drop for LockWrites<'_> {
+impl Drop for TrackedWrites<'_> {
     fn drop(&mut self) {
-        for row in &self.rows {
-            self.table.locks.end_write(row, || {
-                let is_absent = matches!(self.table.get_last(Family::Expire, row), Ok(None));
+        let Some(tracker) = self.table.observers.tracker() else { return };
+        for key in &self.keys {
+            tracker.observer.end_write(key, &|| {
+                let is_absent = matches!(self.table.get_last(tracker.family, key), Ok(None));
                 is_absent.then(|| self.table.last_published())
             });
         }
@@ -128,7 +130,7 @@ impl<'a> Batch<'a> {
             ranges: Vec::new(),
             ranges_before: 0,
             discarded: Vec::new(),
-            locks: LockWrites::new(table),
+            tracked: TrackedWrites::new(table),
         }
     }
 
@@ -137,8 +139,8 @@ impl<'a> Batch<'a> {
     pub fn put(&mut self, family: Family, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         if is_deadline(family, key.as_ref()) {
             self.table.deadlines.added.fetch_add(1, Ordering::Relaxed);
-        } else if family == Family::Expire && spanning::is_row(key.as_ref()) {
-            self.locks.add(key.as_ref());
+        } else if self.table.observers.tracks(family, key.as_ref()) {
+            self.tracked.add(key.as_ref());
         }
         self.table.write(&mut self.pending, family, key.as_ref(), Some(value.as_ref()));
     }
@@ -148,8 +150,8 @@ impl<'a> Batch<'a> {
     pub fn delete(&mut self, family: Family, key: impl AsRef<[u8]>) {
         if is_deadline(family, key.as_ref()) {
             self.table.deadlines.removed.fetch_add(1, Ordering::Relaxed);
-        } else if family == Family::Expire && spanning::is_row(key.as_ref()) {
-            self.locks.add(key.as_ref());
+        } else if self.table.observers.tracks(family, key.as_ref()) {
+            self.tracked.add(key.as_ref());
         }
         self.table.write(&mut self.pending, family, key.as_ref(), None);
     }
@@ -272,7 +274,7 @@ impl<'a> Batch<'a> {
 
 impl Read for Batch<'_> {
     fn may_be_locked(&self, slot: u16) -> bool {
-        self.table.locks.may_be_locked(slot)
+        self.table.observers.may_be_locked(slot, None)
     }
 
     #[inline]

@@ -1,7 +1,6 @@
 //! Look-ups in the newest state that never wait for the disk.
 
 use std::cell::Cell;
-use std::sync::Arc;
 
 use neokv_encoding::family::Family;
 use rocksdb::ErrorKind;
@@ -13,7 +12,6 @@ use crate::fetch::{RowKeys, fetch};
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::simulation::{self, Place};
-use crate::watches::KeyWatch;
 
 /// Looks up single rows in the row cache, the memtables and the block cache. It refuses everything
 /// else with [`EngineError::BudgetExceeded`].
@@ -43,11 +41,6 @@ impl Engine {
         });
     }
 
-    /// A watch without keys.
-    pub fn watch_keys(&self) -> KeyWatch {
-        KeyWatch::new(Arc::clone(&self.0.rows.watches))
-    }
-
     /// What the row cache knows of a row. It counts neither as a look-up nor as a use.
     pub fn peek(&self, family: Family, key: &[u8]) -> Option<Option<Slice<'_>>> {
         self.0.rows.peek(family, key).map(|found| found.map(Slice::of_row))
@@ -69,7 +62,7 @@ impl CachedRead<'_> {
 
 impl Read for CachedRead<'_> {
     fn may_be_locked(&self, slot: u16) -> bool {
-        self.engine.rows.locks.may_be_locked(slot)
+        self.engine.rows.observers.may_be_locked(slot, None)
     }
 
     #[inline]

@@ -21,12 +21,10 @@
 //! What [`Engine::write_behind`] is given is in memory until it is drained. Whoever calls it can
 //! make the write again: the Raft log has it.
 
-mod backlog;
-mod changed;
 mod compactor;
 mod current_log;
 mod filters;
-mod locks;
+mod observers;
 mod open;
 mod reads;
 mod secondary;
@@ -40,7 +38,7 @@ use parking_lot::Mutex;
 use rocksdb::{DB, ReadOptions, WriteBatch, WriteOptions};
 
 use crate::ballast::Ballast;
-use crate::batch::{Batch, LockWrites, LogBatch};
+use crate::batch::{Batch, LogBatch, TrackedWrites};
 use crate::budget::ReadBudget;
 use crate::budgeted_read::BudgetedRead;
 use crate::db::Db;
@@ -238,7 +236,7 @@ impl Engine {
 
     /// Writes batches of which none depends on another: all of them or nothing.
     fn write_all(&self, mut batches: Vec<Batch<'_>>, durability: Durability) -> Result<()> {
-        let _locks = LockWrites::take(&self.0.rows, &mut batches);
+        let _tracked = TrackedWrites::take(&self.0.rows, &mut batches);
         let (mut records, mut changed) = (WriteBatch::default(), Direct::default());
         batches.iter().for_each(|batch| batch.add_records(&mut records, &mut changed));
         let pending = batches.into_iter().map(Batch::into_pending).collect();
@@ -290,7 +288,7 @@ impl Engine {
         }
         self.wait_for_room()?;
         let rows = &self.0.rows;
-        let _locks = LockWrites::take(rows, &mut batches);
+        let _tracked = TrackedWrites::take(rows, &mut batches);
         let mut discarded = Vec::new();
         batches.iter_mut().for_each(|batch| discarded.append(&mut batch.discarded));
         let mut pending: Vec<_> = batches.into_iter().map(Batch::into_pending).collect();
@@ -298,7 +296,7 @@ impl Engine {
         for range in discarded {
             self.0.discarded.lock().push((rows.last_published(), range));
         }
-        self.spill_changes();
+        self.tell_written();
         Ok(())
     }
 
@@ -326,7 +324,7 @@ impl Engine {
         let _waits = self.hurry();
         let drain = |behind: &Behind<'_>| self.write_rows(behind);
         let write = |unwritten: Option<&Behind<'_>>| {
-            self.save_changes()?;
+            self.save_observers()?;
             let records = match unwritten {
                 Some(behind) => self.after_rows(behind, &changed.ranges, &records)?,
                 // After this write, a discarded range may be in use again.
@@ -337,7 +335,7 @@ impl Engine {
         rows.write_through(readers, changed, &mut batches, drain, write).inspect_err(|_| {
             batches.iter_mut().for_each(|pending| rows.abandon(pending));
         })?;
-        self.spill_changes();
+        self.tell_written();
         Ok(())
     }
 

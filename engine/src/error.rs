@@ -205,8 +205,8 @@ impl EngineError {
         }
     }
 
-    /// A record of the engine's own could not be decoded.
-    pub(crate) fn from_decode(what: &str, error: DecodeError) -> EngineError {
+    /// The error for a stored record that cannot be decoded.
+    pub fn from_decode(what: &str, error: DecodeError) -> EngineError {
         EngineError::Corruption { file: None, detail: format!("{what}: {error}") }
     }
 }

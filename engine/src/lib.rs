@@ -47,9 +47,7 @@
 //! | `migrate` | the migration of a directory from format 1 |
 //! | `deleted`, `misses` | deleted rows that scans pass, and blocks that they read |
 //! | `read_probe` | whether a thread is waiting for a file read |
-//! | `watches`, `foreign` | for reads across Regions: whether keys change, and others' rows |
-//! | `backlog`, `changed` | for search indexes: which keys have changed |
-//! | `lock_index` | for transactions across Regions: which slots have locks |
+//! | `observer`, `foreign` | who is told of writes, and rows from elsewhere |
 //! | `key_counts`, [`readers`], `rows` | what is in memory, and who reads it |
 //! | `budget`, `source`, `stored`, `scan`, `cursor`, `read`, `fetch` | reading |
 //! | `snapshot`, `budgeted_read` | reading one state |
@@ -84,13 +82,11 @@
 //! filter orphans: versions and Region clocks. It has two threads of its own. One brings rows into
 //! RocksDB, and the other compacts while space is short. RocksDB's do the other background work.
 
-pub mod backlog;
 mod ballast;
 mod batch;
 mod budget;
 mod budgeted_read;
 mod cached_read;
-pub mod changed;
 mod copy;
 mod cursor;
 mod db;
@@ -115,7 +111,6 @@ mod key_counts;
 mod length;
 mod level0;
 mod live_share;
-pub mod lock_index;
 #[cfg(test)]
 #[path = "../tests/it/log_bytes.rs"]
 mod log_bytes;
@@ -123,6 +118,7 @@ mod maintenance;
 mod marker;
 mod migrate;
 mod misses;
+mod observer;
 mod options;
 mod orphans;
 mod overlay;
@@ -153,7 +149,6 @@ mod stored;
 mod synced;
 pub mod transfer;
 pub mod wal;
-pub mod watches;
 
 pub use batch::{Batch, LogBatch};
 pub use budget::ReadBudget;
@@ -169,11 +164,12 @@ pub use error::{Action, EngineError, Result};
 pub use fetch::RowKeys;
 pub use foreign::ForeignRows;
 pub use health::Health;
+pub use neokv_encoding::family::Family;
+pub use observer::{LocalRows, Observer, Write};
 pub use options::{DamagedLog, Options};
 pub use orphans::{OrphanGuard, OrphanStats};
 pub use overlay::{BudgetedOverlay, Overlay, Savepoint, Unapplied};
 pub use range::{Direction, KeyRange};
-pub use read::region_locks;
 pub use read::{Read, Slice};
 pub use row_writes::RowWrites;
 pub use rows::RowStats;

@@ -17,7 +17,6 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use neokv_encoding::family::Family;
-use neokv_encoding::spanning;
 use parking_lot::Mutex;
 use rocksdb::ReadOptions;
 
@@ -61,8 +60,8 @@ pub struct Overlay<'a> {
     saved: AtomicUsize,
     /// The versions of collections that the snapshot cannot have.
     new_versions: Range<u64>,
-    /// Whether its rows may include locks.
-    has_locks: bool,
+    /// The serial of the last write of a row that an observer tracks, which may be a lock.
+    last_tracked: Option<usize>,
 }
 
 /// The rows that a series of overlays has written.
@@ -70,6 +69,7 @@ pub struct Overlay<'a> {
 pub struct Unapplied {
     families: BTreeMap<Family, Rows>,
     serial: usize,
+    last_tracked: Option<usize>,
 }
 
 impl Unapplied {
@@ -82,6 +82,7 @@ impl Unapplied {
     /// Drops the first `writes` writes, because the next snapshot has them.
     pub fn forget(&mut self, writes: usize) {
         self.families.values_mut().for_each(|rows| rows.retain(|_, row| row.serial >= writes));
+        self.last_tracked.take_if(|serial| *serial < writes);
     }
 
     /// Bytes of memory that the rows take, about.
@@ -119,23 +120,20 @@ impl<'a> Overlay<'a> {
 
     /// An overlay that also shows the writes of earlier ones. `base` may have any prefix of them.
     #[must_use]
-    pub fn after(base: Snapshot<'a>, Unapplied { families, serial }: Unapplied) -> Overlay<'a> {
-        let (now, saved) = (Savepoint { serial, ..Savepoint::default() }, AtomicUsize::new(serial));
-        let (first_serial, (foreign, runs, undo, new_versions)) = (serial, Default::default());
-        let last = families.get(&Family::Expire).and_then(Rows::last_key_value);
-        let has_locks = last.is_some_and(|(key, _)| spanning::is_row(key));
+    pub fn after(base: Snapshot<'a>, earlier: Unapplied) -> Overlay<'a> {
+        let Unapplied { families, serial, last_tracked } = earlier;
         Overlay {
             cached_reads: OnceLock::new(),
             base,
-            foreign,
+            foreign: None,
             families,
-            runs,
-            undo,
-            now,
-            first_serial,
-            saved,
-            new_versions,
-            has_locks,
+            runs: PerFamily::default(),
+            undo: Vec::new(),
+            now: Savepoint { serial, ..Savepoint::default() },
+            first_serial: serial,
+            saved: AtomicUsize::new(serial),
+            new_versions: 0..0,
+            last_tracked,
         }
     }
 
@@ -147,7 +145,11 @@ impl<'a> Overlay<'a> {
     /// Its writes, and those of earlier overlays.
     #[must_use]
     pub fn into_unapplied(self) -> Unapplied {
-        Unapplied { families: self.families, serial: self.now.serial }
+        Unapplied {
+            families: self.families,
+            serial: self.now.serial,
+            last_tracked: self.last_tracked,
+        }
     }
 
     /// Its own writes.
@@ -174,7 +176,10 @@ impl<'a> Overlay<'a> {
         if value.is_some() {
             self.runs.get_mut(family).get_mut().split(key);
         }
-        self.has_locks |= family == Family::Expire && spanning::is_row(key);
+        if self.base.is_tracked(family, key) {
+            // A rollback reuses serials, so an earlier write may have a higher one.
+            self.last_tracked = self.last_tracked.max(Some(serial));
+        }
         let row = WrittenRow { value, serial };
         let bytes = length(&row);
         let before = self.families.entry(family).or_default().insert(RowKey::new(key), row);
@@ -291,7 +296,7 @@ fn is_needed(before: Option<&WrittenRow>, savepoint: usize) -> bool {
 impl Read for Overlay<'_> {
     fn may_be_locked(&self, slot: u16) -> bool {
         // Foreign rows are locked by their reader, or checked by their leader.
-        self.foreign.is_none() && (self.has_locks || self.base.may_be_locked(slot))
+        self.foreign.is_none() && (self.last_tracked.is_some() || self.base.may_be_locked(slot))
     }
 
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {

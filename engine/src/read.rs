@@ -14,16 +14,12 @@
 
 use std::ops::Deref;
 
-use bytes::Bytes;
 use neokv_encoding::family::Family;
-use neokv_encoding::key::prefix_end;
 use neokv_encoding::slot::SlotRange;
-use neokv_encoding::spanning::{lock_key, locked_key};
 use rocksdb::DBPinnableSlice;
 
 use crate::cursor::Cursor;
 use crate::error::Result;
-use crate::lock_index::{ANY_REGION, is_region_lock};
 use crate::range::{Direction, KeyRange};
 use crate::rows::{RowTable, Value};
 
@@ -99,7 +95,8 @@ pub trait Read {
     /// A damaged or unreadable file. Most surface only when the cursor moves.
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>>;
 
-    /// False if no key of a slot is locked in this state, which spares the look-up of a lock.
+    /// False if an [`Observer`](crate::Observer) knows that this state has no lock in a slot, which
+    /// spares a look-up.
     fn may_be_locked(&self, _slot: u16) -> bool {
         true
     }
@@ -126,20 +123,4 @@ pub trait Read {
     fn expect_rows(&self, _rows: u64) -> Result<()> {
         Ok(())
     }
-}
-
-/// The keys of the Region locks that begin with a prefix.
-pub fn region_locks(read: &dyn Read, prefix: &[u8]) -> Result<Vec<Bytes>> {
-    let mut keys = Vec::new();
-    if read.may_be_locked(ANY_REGION) {
-        let start = lock_key(prefix);
-        let range = KeyRange::new(&*start, prefix_end(&start));
-        let mut rows = read.cursor(Family::Expire, range, Direction::Forward)?;
-        while let Some((row, _)) = rows.next()? {
-            keys.extend(
-                locked_key(row).filter(|_| is_region_lock(row)).map(Bytes::copy_from_slice),
-            );
-        }
-    }
-    Ok(keys)
 }

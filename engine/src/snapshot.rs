@@ -60,6 +60,11 @@ impl<'a> Snapshot<'a> {
         self.open.at
     }
 
+    /// Whether an observer tracks this row.
+    pub(crate) fn is_tracked(&self, family: Family, key: &[u8]) -> bool {
+        self.rows.observers.tracks(family, key)
+    }
+
     /// [`Read::latest_key_count`], if that needs no scan.
     pub(crate) fn loaded_key_count(&self, namespace: u32, slots: SlotRange) -> Option<u64> {
         self.rows.key_counts.read(|counts| counts.sum(namespace, slots))?
@@ -137,7 +142,7 @@ impl Read for Snapshot<'_> {
     }
 
     fn may_be_locked(&self, slot: u16) -> bool {
-        self.rows.locks.may_be_locked_at(slot, self.open.at)
+        self.rows.observers.may_be_locked(slot, Some(self.open.at))
     }
 
     #[inline]

@@ -181,7 +181,7 @@ impl Engine {
     }
 
     /// Files of a family that were not merged yet.
-    pub(crate) fn level0_files(&self, family: Family) -> u64 {
+    pub fn level0_files(&self, family: Family) -> u64 {
         let files = self.text_property(family, &properties::num_files_at_level(0));
         files.and_then(|files| files.parse().ok()).unwrap_or(0)
     }

@@ -128,6 +128,7 @@ impl Node {
         let resources = Resources::of(config);
         resources.log();
         let store_config = store_config(config, &resources, &directory, store_id, stands_alone);
+        let observers = directory.observers.clone();
         let (engine, mut identity) = directory.establish(cluster_id, store_id).await?;
         if stands_alone && !config.trust_clock {
             last_run::check(&engine, &store_config.clock)?;
@@ -155,7 +156,7 @@ impl Node {
         identity.format_version = neokv_engine::identity::format_level(&engine);
         let store = Arc::new(store);
         let identity = NodeIdentity::new(&identity, config_file(&settings));
-        let context = Context::new(ContextSource {
+        let source = ContextSource {
             topology: topology(Arc::clone(&store), &identity),
             store,
             engine,
@@ -164,7 +165,8 @@ impl Node {
             disk: Arc::new(DiskGuard::new(config.disk_reserve)),
             settings: Arc::new(settings),
             identity,
-        });
+        };
+        let context = Context::new(source, observers);
         context.services.databases.adopt(order);
         save::recover(&context);
         health::starting(&context);

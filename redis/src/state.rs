@@ -4,6 +4,8 @@
 //!
 //! | module | what it is |
 //! | --- | --- |
+//! | [`changed_keys`], [`key_watches`] | which keys have changed, for search and for reads |
+//! | [`observers`] | attaching these and the index of locks to an engine |
 //! | [`feed`] | what the readers of the change journal share |
 //! | [`gate`], [`refusals`], [`relays`] | SWAPDB's gate; refusals across Regions; waits on other stores |
 //! | [`search_cursors`], [`search`] | the cursors of aggregations; this store's search indexes |
@@ -17,11 +19,14 @@
 //! | [`host`] | the process as commands about the connection see it |
 
 pub mod admin;
+pub(crate) mod changed_keys;
 pub mod facts;
 pub(crate) mod feed;
 mod gate;
 pub mod host;
 pub(crate) mod index_queue;
+pub(crate) mod key_watches;
+pub mod observers;
 mod refusals;
 pub(crate) mod relays;
 pub mod scripts;

@@ -11,6 +11,7 @@ use neokv_engine::permissions::{KeepOwner, restrict_umask};
 use neokv_engine::{Engine, EngineError, KeyRange, Options};
 use neokv_inspect::InspectError;
 use neokv_inspect::online::{Maintenance, Session};
+use neokv_redis::state::observers::Observers;
 
 use super::{allow, answer, storage};
 use crate::args::Globals;
@@ -95,7 +96,9 @@ fn maintain(session: &Session, work: Maintenance) -> Result<(), InspectError> {
 pub(super) fn claim(dir: &Path, _: &WriteToken) -> Result<(KeepOwner, Engine), CliError> {
     restrict_umask(dir);
     let owner = KeepOwner::of(dir);
-    let engine = Engine::open(dir, &Options::default()).map_err(|source| match source {
+    let opened = Engine::open(dir, &Options::default());
+    let observed = opened.and_then(|engine| Observers::of(&engine).map(|_| engine));
+    let engine = observed.map_err(|source| match source {
         EngineError::Locked { .. } => in_use(dir),
         source => InspectError::Open { place: dir.display().to_string(), source }.into(),
     })?;

@@ -2,7 +2,8 @@
 
 use crate::bugs::Bug;
 
-const CHANGED: &str = "engine/src/changed.rs";
+const CHANGED: &str = "redis/src/state/changed_keys/mod.rs";
+const STORED_QUEUE: &str = "redis/src/state/changed_keys/stored_queue.rs";
 const INDEXER: &str = "redis/src/server/search/indexer.rs";
 const PART: &str = "redis/src/server/search/part.rs";
 const RUN: &str = "redis/search/src/run/mod.rs";
@@ -25,16 +26,16 @@ pub const SEARCH_BUGS: &[Bug] = &[
         seeds: (200, "StalledIndexers"),
         edits: &[[
             INDEXER,
-            "engine.changes_in(keys.snapshot())",
-            "{ let changes = engine.changes_in(keys.snapshot());
-               drop(engine.forget_changes(keys.snapshot()));
+            "context.changed_keys.changes_in(keys.snapshot())",
+            "{ let changes = context.changed_keys.changes_in(keys.snapshot());
+               drop(context.changed_keys.forget_changes(engine, keys.snapshot()));
                changes }",
         ]],
     },
     Bug {
         name: "search: the queue is not saved",
         seeds: (200, "StalledIndexers"),
-        edits: &[["engine/src/engine/changed.rs", "queue != *saved", "false"]],
+        edits: &[[STORED_QUEUE, "queue != *saved", "false"]],
     },
     Bug {
         name: "search: the backlog is not waited for",
@@ -44,7 +45,7 @@ pub const SEARCH_BUGS: &[Bug] = &[
     Bug {
         name: "search: a restart forgets the backlog",
         seeds: (200, "StalledIndexers"),
-        edits: &[["engine/src/engine/changed.rs", "self.restore_backlog()", "Ok(())"]],
+        edits: &[[STORED_QUEUE, "changed.restore_backlog(engine)?", "()"]],
     },
     Bug {
         name: "search: an install leaves no stale slots",

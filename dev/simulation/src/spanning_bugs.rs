@@ -28,7 +28,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
     Bug {
         name: "spanning: a write breaks no watch",
         seeds: LISTS,
-        edits: &[["engine/src/rows/mod.rs", "!watches.is_empty()", "false"]],
+        edits: &[["redis/src/state/key_watches.rs", "!watches.by_key.is_empty()", "false"]],
     },
     Bug {
         name: "spanning: only the first key is watched",
@@ -161,7 +161,8 @@ pub const SPANNING_BUGS: &[Bug] = &[
             SETTLE,
             "attempts.await",
             "let row = id.record_key(); \
-             let stored = all.context.engine.read_listed(&row).unwrap().is_some(); \
+             let listed = crate::keyspace::lock_index::read_listed(&all.context.engine, &row); \
+             let stored = listed.unwrap().is_some(); \
              if !stored { return Ok(Decision::NoRecord); } \
              attempts.await",
         ]],
@@ -321,7 +322,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
     Bug {
         name: "spanning: a snapshot's locks are not listed",
         seeds: (400, "purge above 100 entries"),
-        edits: &[["engine/src/transfer/ingest.rs", "self.index_locks()?", "()"]],
+        edits: &[["engine/src/transfer/ingest.rs", "self.list_tracked()?", "()"]],
     },
     Bug {
         name: "spanning: a flush ignores locks",

@@ -131,10 +131,10 @@ impl Parts {
             // RocksDB has flushed what it recovered from the write-ahead log.
             notes.sequence.advance(engine.0.db.raw().latest_sequence_number());
             files::finish(&engine)?;
-            engine.index_locks()?;
             engine.0.rows.key_counts.enable();
-            engine.restore_changes()?;
             engine.filter_if_empty();
+        } else {
+            engine.0.rows.observers.ignore_locks();
         }
         if let Some(record) = engine.get(Family::Default, IDENTITY)? {
             marker::decode_identity(dir, &record)?;

@@ -10,7 +10,7 @@ use crate::read::{Read, Slice};
 
 impl Read for Engine {
     fn may_be_locked(&self, slot: u16) -> bool {
-        self.0.rows.locks.may_be_locked(slot)
+        self.0.rows.observers.may_be_locked(slot, None)
     }
 
     #[inline]

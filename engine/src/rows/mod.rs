@@ -74,20 +74,17 @@ mod walk;
 mod warm;
 mod write_through;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use neokv_encoding::family::Family;
 use parking_lot::{Condvar, Mutex, RwLock};
 
-use crate::changed::{ChangedKeys, Prefix};
 use crate::families;
 use crate::key_counts::KeyCounts;
-use crate::lock_index::LockIndex;
+use crate::observer::{Observers, Write};
 use crate::range::{Direction, KeyRange};
 use crate::readers::{ReaderTicket, Readers};
 use crate::simulation;
-use crate::watches::Watches;
 pub(crate) use body::Value;
 use cost::FetchCost;
 use doorkeeper::Doorkeeper;
@@ -174,12 +171,9 @@ pub(crate) struct RowTable {
     triggered: Condvar,
     ranges: Ranges,
     pub(crate) doorkeeper: Doorkeeper,
-    /// Locked after `order`, and before any shard.
-    pub(crate) watches: Arc<Mutex<Watches>>,
-    /// Likewise.
-    pub(crate) changed: ChangedKeys,
+    /// They are called with `order` held, and no shard.
+    pub(crate) observers: Observers,
     pub(crate) key_counts: KeyCounts,
-    pub(crate) locks: Arc<LockIndex>,
     /// Whether a string of the older format was stored since the store opened.
     has_written_older_string: AtomicBool,
     counts: Counts,
@@ -243,10 +237,8 @@ impl RowTable {
             drained: Condvar::new(),
             triggered: Condvar::new(),
             ranges: Ranges::new(),
-            watches: Arc::default(),
-            changed: ChangedKeys::default(),
+            observers: Observers::default(),
             key_counts: KeyCounts::default(),
-            locks: Arc::default(),
             doorkeeper: Doorkeeper::new(bounds.rows),
             has_written_older_string: AtomicBool::new(false),
             counts: Counts::default(),
@@ -398,33 +390,33 @@ impl RowTable {
         if order.dirty_bytes > self.dirty_trigger() {
             self.triggered.notify_one();
         }
-        self.queue_keys(batches, at);
-        let mut watches = self.watches.lock();
-        if !watches.is_empty() {
-            for pending in &*batches {
-                self.each_pending(pending, |family, key, _| watches.touch(family, key));
-            }
-        }
-        order.last = at;
-        self.published.store(at, Ordering::Release);
-        drop((watches, key_counts, order));
+        let rows = |show: &mut dyn FnMut(Family, &[u8])| self.each_key(batches, show);
+        let write = Write { number: at, ranges: &[], rows: &rows };
+        self.observers.announce(&write, || self.publish(&mut order, at));
+        drop(key_counts);
+        drop(order);
         self.forget_replaced(batches);
     }
 
-    /// Queues the followed keys of a write that is about to be published.
-    #[inline]
-    fn queue_keys(&self, batches: &[Pending], at: u64) {
-        self.changed.note(|queue| {
-            for pending in batches {
-                self.each_pending(pending, |family, key, _| queue.add_row(family, key, at));
-            }
-        });
+    /// Lets readers see the next write.
+    fn publish(&self, order: &mut Order, at: u64) {
+        assert_eq!(at, order.last + 1, "writes are published in the order of their numbers");
+        assert!(self.through.load(Ordering::Relaxed) <= at, "a write-through was overtaken");
+        order.last = at;
+        self.published.store(at, Ordering::Release);
     }
 
-    /// Follows these prefixes from the next write on.
-    pub(crate) fn follow(&self, prefixes: Vec<Prefix>) {
-        let _between_writes = self.order.lock();
-        self.changed.follow(prefixes);
+    /// Shows the family and key of each row of some batches.
+    fn each_key(&self, batches: &[Pending], show: &mut dyn FnMut(Family, &[u8])) {
+        for pending in batches {
+            self.each_pending(pending, |family, key, _| show(family, key));
+        }
+    }
+
+    /// Runs `work` while no write is being published.
+    pub(crate) fn between_writes<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _order = self.order.lock();
+        work()
     }
 
     /// Forgets what batches that were published have replaced, as far as nobody reads it.

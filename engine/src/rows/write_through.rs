@@ -16,6 +16,7 @@ use super::shard::{SHARDS, Shard, Shards};
 use super::sorted::Behind;
 use super::{Order, Place, RowTable};
 use crate::error::{EngineError, Result};
+use crate::observer::Write;
 use crate::range::{FamilyRanges, KeyRange};
 use crate::readers::Readers;
 use crate::simulation;
@@ -67,15 +68,14 @@ impl RowTable {
         let no_read_opens = self.gate.write();
         let at = order.last + 1;
         self.through.store(at, Ordering::SeqCst);
-        // A watch that begins from here on cannot read before the gate opens.
-        self.watches.lock().touch_all();
-        self.queue_keys(batches, at);
-        // Likewise: a new copy is made from a read.
+        let rows = |show: &mut dyn FnMut(Family, &[u8])| {
+            self.each_key(batches, show);
+            changed.rows.iter().for_each(|(family, key, _)| show(*family, key));
+        };
+        // The closed gate keeps every later snapshot from missing the write.
+        self.observers.announce(&Write { number: at, ranges: &changed.ranges, rows: &rows }, || ());
+        // A new copy is made from a read, which waits at the gate too.
         self.key_counts.forget();
-        self.changed.note(|queue| {
-            changed.rows.iter().for_each(|(family, key, _)| queue.add_row(*family, key, at));
-            queue.add_ranges(&changed.ranges, at);
-        });
         for (family, key, _) in changed.rows.iter().filter(|(_, _, value)| value.is_some()) {
             self.note_direct(*family, key);
         }
@@ -89,8 +89,7 @@ impl RowTable {
         for pending in &*batches {
             self.publish_clean(at, pending);
         }
-        order.last = at;
-        self.published.store(at, Ordering::Release);
+        self.publish(&mut order, at);
         drop((no_read_opens, order));
         self.forget_replaced(batches);
         self.release_locked(readers);
@@ -166,11 +165,10 @@ impl RowTable {
         let mut order = self.order.lock();
         // It counts as a write-through, so that a row that was read earlier is not cached.
         let _no_read_opens = self.gate.write();
-        self.watches.lock().touch_all();
+        let at = order.last + 1;
+        self.observers.announce(&Write { number: at, ranges, rows: &|_| () }, || ());
         self.key_counts.forget();
-        order.last += 1;
-        self.changed.note(|queue| queue.add_ranges(ranges, order.last));
-        self.through.store(order.last, Ordering::SeqCst);
+        self.through.store(at, Ordering::SeqCst);
         let mut unreleased = self.unreleased.lock();
         let mut gone = HashSet::new();
         let replaced = FamilyRanges::new(ranges);
@@ -183,7 +181,7 @@ impl RowTable {
         self.forget_ranges(&replaced);
         self.forget_filters();
         // Only now, or a scan could cache what the old rows have hidden from it.
-        self.published.store(order.last, Ordering::Release);
+        self.publish(&mut order, at);
         order.dirty.retain(|place| !gone.contains(place));
         if order.dirty.is_empty() {
             self.dirty_total.fetch_sub(std::mem::take(&mut order.dirty_bytes), Ordering::Relaxed);

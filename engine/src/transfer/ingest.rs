@@ -93,8 +93,8 @@ impl Engine {
         let waits = self.hurry();
         self.0.rows.forget(cleared);
         drop(waits);
-        self.index_locks()?;
-        self.save_changes()?;
+        self.list_tracked()?;
+        self.save_observers()?;
         finish.delete(Family::Default, &mark);
         self.write_log(finish, Durability::Synced)
     }

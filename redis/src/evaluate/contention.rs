@@ -12,13 +12,13 @@ use bytes::Bytes;
 use neokv_encoding::key::decode_metadata_prefix;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_encoding::spanning::{TransactionId, region_lock_namespace, region_lock_prefix};
-use neokv_engine::lock_index::LockIndex;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedMutexGuard, RwLock};
 use tokio::time::Instant;
 
 use super::groups::Queue;
 use crate::command::declare::keys::keys;
+use crate::keyspace::lock_index::LockIndex;
 use crate::machine::LogCommand;
 
 /// Maximum entries of the tables that only give hints, and the longest key in them.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use neokv_engine::FrozenEngine;
-use neokv_engine::watches::KeyWatch;
 use neokv_raftstore::ReadPoint;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::RedisEvaluator;
+use crate::state::key_watches::KeyWatch;
 use crate::state::scripts::TIME_LIMIT;
 
 /// After this time a watch is dropped, because its coordinator may have died.

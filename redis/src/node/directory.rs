@@ -25,6 +25,7 @@ use super::resources::Resources;
 use crate::config::{Config, DamagedLog};
 use crate::process::identity;
 use crate::process::open_files::OpenFiles;
+use crate::state::observers::Observers;
 
 /// Refuses a `--format-level` below the floor, before anything is written: the operator wants a way
 /// back that would be lost. A directory at the floor has lost that already.
@@ -42,6 +43,7 @@ pub struct Directory {
     config: Config,
     engine: Engine,
     known: Option<Identity>,
+    pub(super) observers: Observers,
     pub(super) level: ActiveLevel,
     pub(super) clock: Clock,
     /// Of a store of a cluster.
@@ -60,11 +62,12 @@ impl Directory {
             check_format_level(&config)?;
             let at = |source| NodeError::Directory { dir: config.dir.clone(), source };
             let engine = Engine::open(&config.dir, &engine_options(&config)).map_err(at)?;
+            let observers = Observers::of(&engine).map_err(at)?;
             let known = neokv_engine::identity::read(&engine).map_err(at)?;
             tracing::info!(dir = %config.dir.display(), new = known.is_none(), "opened the data \
                 directory");
             let (level, clock, run) = Default::default();
-            Ok(Directory { config, engine, known, level, clock, run })
+            Ok(Directory { config, engine, known, observers, level, clock, run })
         });
         opening.await.map_err(|error| NodeError::Crashed(error.to_string()))?
     }

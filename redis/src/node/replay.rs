@@ -12,6 +12,7 @@ use neokv_engine::{Engine, EngineError, Options, identity};
 use neokv_raftstore::{ApplyContext, ApplyError, Outcome, Replayed, StateMachine, StoreError};
 
 use crate::machine::RedisMachine;
+use crate::state::observers::Observers;
 
 /// Why a log cannot be replayed.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +46,7 @@ impl ReplayError {
 /// See [`ReplayError`]. What a single Region lacks is in its [`Replayed`].
 pub fn replay<M: StateMachine + Default>(dir: &Path) -> Result<Vec<Replayed>, ReplayError> {
     let engine = Engine::open(dir, &Options { statistics: false, ..Options::default() })?;
+    Observers::of(&engine)?;
     // The copy must show the orphans of its original, whenever a compaction runs before it closes.
     std::mem::forget(engine.hold_orphans());
     // A directory that no server has begun to use has no Regions either.

@@ -27,6 +27,7 @@ use crate::command::table;
 use crate::config::{Config, EventClasses, ParameterStore, Settings, Source};
 use crate::evaluate::RedisEvaluator;
 use crate::keyspace::cursor_table::CursorTable;
+use crate::keyspace::lock_index::LockIndex;
 use crate::machine::{Bounds, RedisMachine};
 use crate::peers::Peers;
 use crate::peers::topology::Topology;
@@ -36,7 +37,10 @@ use crate::process::identity::NodeIdentity;
 use crate::process::memory_limit::memory_limit;
 use crate::session::tracking::Tracking;
 use crate::state::admin::Admin;
+use crate::state::changed_keys::ChangedKeys;
 use crate::state::feed::Feed;
+use crate::state::key_watches::KeyWatches;
+use crate::state::observers::Observers;
 use crate::state::scripts::Scripts;
 use crate::state::search::{self, Indexes};
 use crate::state::services::Services;
@@ -48,6 +52,12 @@ pub struct Context {
     pub store: Arc<Store<RedisMachine>>,
     /// The engine, for reads.
     pub engine: Engine,
+    /// The locks and records of transactions across Regions.
+    pub(crate) locks: Arc<LockIndex>,
+    /// The keys that wait for the search indexer.
+    pub(crate) changed_keys: Arc<ChangedKeys>,
+    /// The keys that reads across Regions watch.
+    pub(crate) key_watches: Arc<KeyWatches>,
     /// Which Regions and nodes there are.
     pub topology: Arc<dyn Topology>,
     /// The way to other stores, for commands whose Regions they lead.
@@ -114,7 +124,7 @@ pub struct ContextSource {
 impl Context {
     /// A context over an open store, with everything else taken from the options.
     #[must_use]
-    pub fn new(source: ContextSource) -> Context {
+    pub fn new(source: ContextSource, observers: Observers) -> Context {
         let names = || table::all().map(|command| command.name);
         let schema = Schema::new(password(&source.settings.config));
         let available = memory_limit();
@@ -137,13 +147,17 @@ impl Context {
             &shares,
             2 * store.config().apply_threads.max(1),
         ));
-        evaluator.contention.locks.get_or_init(|| Arc::clone(engine.locks()));
+        let Observers { locks, changed_keys, key_watches } = observers;
+        evaluator.contention.locks.get_or_init(|| Arc::clone(&locks));
         store.set_evaluator(Arc::clone(&evaluator) as _);
         Context {
             services,
             evaluator,
             store,
             engine,
+            locks,
+            changed_keys,
+            key_watches,
             topology,
             transport,
             proxy,
@@ -192,7 +206,7 @@ impl Context {
 
     /// The changed keys in the queue and in the backlog.
     pub(crate) fn unindexed_keys(&self) -> u64 {
-        let changed = self.engine.changed_keys();
+        let changed = &self.changed_keys;
         (changed.len() + changed.backlog().parts().map(|(_, keys)| keys).sum::<usize>()) as u64
     }
 

@@ -80,7 +80,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         blocking_keys: context.evaluator.interests().awaited_keys(),
         tracking: services.tracking().counts(namespace),
         cross_region: services.cross_region.seen(),
-        locks: context.engine.locks().len(),
+        locks: context.locks.len(),
         may_span: context.services.may_span(),
         read_pool: context.store.read_pool().stats(),
         flow: context.store.flow().stats(),

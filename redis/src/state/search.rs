@@ -8,7 +8,6 @@ use neokv_encoding::catalog::Catalog;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::search::Queue;
 use neokv_engine::FrozenEngine;
-use neokv_engine::backlog::{Backlog, PartId};
 use neokv_search::{Cache, Index, Memory};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -17,6 +16,7 @@ use tokio::time::Instant;
 use super::search_cursors::Cursors;
 use crate::catalog::indexes::{Recent, Uses};
 use crate::process::budget::{Budget, Shares};
+use crate::state::changed_keys::backlog::{Backlog, PartId};
 
 /// Writes never wait for a queue of at most this many keys.
 pub(crate) const MIN_QUEUE_LIMIT: usize = 8;

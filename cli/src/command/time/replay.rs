@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
@@ -16,6 +17,7 @@ use neokv_engine::{Engine, Options};
 use neokv_inspect::Source;
 use neokv_inspect::key_dump::{self, KeyRows};
 use neokv_redis::command::table;
+use neokv_redis::keyspace::lock_index::LockIndex;
 use tempfile::TempDir;
 
 use super::ELEMENTS;
@@ -36,6 +38,7 @@ pub(super) struct Replay {
     // Dropped in this order.
     engine: Engine,
     _dir: TempDir,
+    locks: Arc<LockIndex>,
     pub(super) clock: u64,
     /// Whether the Region was empty before the log's first entry.
     is_whole: bool,
@@ -55,6 +58,7 @@ impl Replay {
         let dir = dir.map_err(|why| failed(&why))?;
         let engine = Engine::open(dir.path(), &Options::default()).map_err(|why| failed(&why))?;
         Ok(Replay {
+            locks: LockIndex::of(&engine).map_err(|why| failed(&why))?,
             engine,
             _dir: dir,
             clock: 0,
@@ -115,7 +119,7 @@ impl Replay {
 
     /// Deletes all locks, because the entries that release them may be missing.
     fn drop_locks(&mut self) -> Result<(), CliError> {
-        for row in self.engine.locks().rows(lock_bounds(SlotRange::ALL)) {
+        for row in self.locks.rows(lock_bounds(SlotRange::ALL)) {
             if let Ok(RowKey::Lock(user)) = RowKey::decode(&row) {
                 self.known.insert((user.namespace, user.key), false);
             }

@@ -81,7 +81,7 @@ impl Engine {
 
     fn try_write_rows(&self, rows: &Behind<'_>) -> Result<()> {
         self.finish_earlier_files()?;
-        self.save_changes()?;
+        self.save_observers()?;
         let is_large = rows.bytes() > MAX_BATCH_BYTES || rows.len() > MAX_BATCH_ROWS;
         if is_large || simulation::chooses(Place::Files) {
             self.check_space_for(rows.bytes())?;

@@ -31,6 +31,7 @@
 //! * `fields` hides and maintains the expiring fields of a hash, whose times are in side rows.
 //! * `ranks` reads and maintains the rank index of a sorted set, which is stored in side rows.
 //! * `types` has one row for each type: its dump, load, encoding name and journal effects.
+//! * [`lock_index`] knows which slots have locks of transactions across Regions.
 //! * `journal` records what each command has changed, and reads those records.
 //! * [`export`] writes a namespace as an RDB file. `elements` and `load` convert one value to RDB
 //!   elements and back.
@@ -56,6 +57,7 @@ mod iterate;
 pub mod journal;
 mod latest;
 mod load;
+pub mod lock_index;
 mod lookups;
 mod packed;
 pub mod range;

@@ -3,11 +3,11 @@
 use neokv_encoding::family::Family;
 use neokv_encoding::key::metadata_slot_prefix;
 use neokv_encoding::spanning::{REGION_LOCK, lock_key};
-use neokv_engine::region_locks;
 use neokv_raftstore::RegionEvent;
 
 use crate::error::CommandError;
 use crate::keyspace::WriteBatch;
+use crate::keyspace::lock_index::region_locks;
 
 /// Copies them at a split, and moves them at a merge. Their coordinator does not know the new
 /// rows, so those are left to the sweeper.

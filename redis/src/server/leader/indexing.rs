@@ -27,20 +27,20 @@ pub(crate) fn may_wait<'w>(
     context: &Context,
     writes: impl Iterator<Item = &'w LogCommand>,
 ) -> bool {
-    context.engine.changed_keys().is_active()
+    context.changed_keys.is_active()
         && (is_behind(context)
             || writes.map(LogCommand::weight).sum::<usize>() >= MIN_COUNTED_BYTES)
 }
 
 fn is_behind(context: &Context) -> bool {
-    let queue = context.engine.changed_keys();
+    let queue = &context.changed_keys;
     let indexes = &context.services.indexes;
     queue.has_backlog() || queue.len() > MIN_QUEUE_LIMIT && indexes.is_behind(queue.len())
 }
 
 /// Waits until the indexer has room for these writes, but not beyond `limit`.
 pub(crate) async fn wait(context: &Context, writes: &[Write<'_>], limit: Option<Instant>) {
-    let queue = context.engine.changed_keys();
+    let queue = &context.changed_keys;
     let indexes = &context.services.indexes;
     let count = count_keys(writes, |namespace, key| queue.follows(namespace, key));
     if count == 0 {

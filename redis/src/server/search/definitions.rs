@@ -38,7 +38,7 @@ impl Open {
             false => replace(context, &old, &wanted)?,
         };
         if indexes.is_empty() {
-            engine.forget_changes(&engine.snapshot()).map_err(storage)?;
+            context.changed_keys.forget_changes(engine, &engine.snapshot()).map_err(storage)?;
         }
         Ok(Open { indexes, catalog: Arc::clone(&catalog), order })
     }
@@ -65,21 +65,21 @@ fn replace(
         let cache = &context.services.indexes.cache;
         indexes.insert(*id, Arc::new(Index::create(*id, definition, cache, &batch)));
     }
-    store(engine, &indexes, &batch)?;
+    store(context, &indexes, &batch)?;
     Ok(Arc::new(indexes))
 }
 
 /// Follows the keys of these indexes, and then writes the first rows of the new ones.
 pub(super) fn store(
-    engine: &Engine,
+    context: &Context,
     indexes: &BTreeMap<IndexId, Arc<Index>>,
     batch: &Batch<'_>,
 ) -> Result<()> {
     let prefixes = indexes.iter().flat_map(|((namespace, _), index)| {
         index.definition().prefixes().iter().map(|prefix| (*namespace, prefix.to_vec()))
     });
-    engine.follow(prefixes.collect()).map_err(storage)?;
-    source::write(engine, batch)
+    context.changed_keys.follow(&context.engine, prefixes.collect()).map_err(storage)?;
+    source::write(&context.engine, batch)
 }
 
 fn open_stored(context: &Context) -> Result<IndexMap> {

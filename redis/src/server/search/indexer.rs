@@ -11,9 +11,8 @@ use std::time::Duration;
 use neokv_encoding::level::SEARCH_PINS;
 use neokv_encoding::search::Queue;
 use neokv_encoding::slot::SLOTS;
-use neokv_engine::FrozenEngine;
-use neokv_engine::backlog::Backlog;
 use neokv_engine::simulation::{self, Place};
+use neokv_engine::{Family, FrozenEngine};
 use neokv_search::{Batch, Error, Index, Result};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -22,7 +21,11 @@ use super::pass::{Pass, is_behind};
 use super::source::{IndexRows, storage};
 use crate::catalog::indexes;
 use crate::server::Context;
+use crate::state::changed_keys::backlog::Backlog;
 use crate::state::search::{IndexId, IndexMap, Indexer, MIN_QUEUE_LIMIT, Open, Status, View};
+
+/// Files of level 0 from which a backfill waits. At more, RocksDB would slow down the Raft log.
+const MAX_INDEX_FILES: u64 = 10;
 
 /// The pause between two passes that nobody waits for.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -33,7 +36,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Writers wait while the queue holds more than this much work.
 const MAX_QUEUED_TIME: Duration = Duration::from_millis(200);
 
-/// The most keys that count as that. The engine's queue has room for them.
+/// The most keys that count as that. The queue has room for them.
 const MAX_QUEUE_LIMIT: usize = 32_768;
 
 /// Runs until `stop` changes or its sender is gone. A pass in progress ends first.
@@ -58,8 +61,7 @@ pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) 
         let status = *shared.status.lock();
         let has_cursors = shared.cursors.expire();
         let has_pins = pins.expire();
-        let has_work =
-            is_known && (status.stale_slots > 0 || context.engine.changed_keys().has_backlog());
+        let has_work = is_known && (status.stale_slots > 0 || context.changed_keys.has_backlog());
         let pause = match () {
             () if has_failed => RETRY_INTERVAL,
             () if has_work && status.is_catching_up => Duration::from_millis(1),
@@ -113,12 +115,12 @@ pub(super) async fn view_before_long_pass(context: &Context) -> Arc<View> {
         let before = context.services.indexes.before_pass.lock().upgrade();
         if let Some(before) = before {
             // What was written since waits too.
-            let mut queue = context.engine.changes_in(&context.engine.snapshot());
+            let mut queue = context.changed_keys.changes_in(&context.engine.snapshot());
             queue.keys.extend(before.queue.keys.iter().cloned());
             queue.keys.sort_unstable();
             queue.keys.dedup();
             queue.stale.extend(before.queue.stale.iter().copied());
-            let backlog = context.engine.changed_keys().backlog();
+            let backlog = context.changed_keys.backlog();
             // The pass may have worked off the backlog that the older indexes lack.
             let backlog = if backlog.is_empty() { before.backlog.clone() } else { backlog };
             return Arc::new(View { backlog, queue, ..View::clone(&before) });
@@ -134,7 +136,7 @@ fn view_without_pass(
     searched: Option<IndexId>,
     needed: u64,
 ) -> Option<Arc<View>> {
-    let queue = context.engine.changed_keys();
+    let queue = &context.changed_keys;
     let open = indexer.open.as_ref().filter(|open| open.is_current(context))?;
     if needs_turn(&open.indexes, &queue.backlog(), searched) {
         return None;
@@ -193,7 +195,7 @@ fn pass(context: &Context, indexer: &mut Indexer, searched: Option<IndexId>) -> 
     let indexed = work.update(&mut open.indexes, &before.queue)?;
     // Before the stale slots leave the queue, so that `indexed_peers` finds them in one place.
     note_backfills(context, &open.indexes);
-    engine.forget_changes(before.keys.snapshot()).map_err(storage)?;
+    context.changed_keys.forget_changes(engine, before.keys.snapshot()).map_err(storage)?;
     let limit = queue_limit(shared.queue_limit.load(Ordering::Relaxed), indexed, began.elapsed());
     shared.queue_limit.store(limit, Ordering::Relaxed);
 
@@ -211,7 +213,7 @@ fn pass(context: &Context, indexer: &mut Indexer, searched: Option<IndexId>) -> 
         keys: Arc::clone(&before.keys),
         rows: Arc::new(FrozenEngine::new(engine)),
         indexes: Arc::clone(&open.indexes),
-        backlog: engine.changed_keys().backlog(),
+        backlog: context.changed_keys.backlog(),
         queue: Queue::default(),
     });
     let mut current_at = shared.status.lock().current_at;
@@ -228,15 +230,17 @@ fn pass(context: &Context, indexer: &mut Indexer, searched: Option<IndexId>) -> 
 fn view_with_queue(context: &Context, indexes: &IndexMap) -> View {
     let engine = &context.engine;
     // Before the snapshot, which must have the writes of these keys.
-    let backlog = engine.changed_keys().backlog();
+    let backlog = context.changed_keys.backlog();
     let keys = Arc::new(FrozenEngine::new(engine));
-    let queue = engine.changes_in(keys.snapshot());
+    let queue = context.changed_keys.changes_in(keys.snapshot());
     View { rows: Arc::clone(&keys), keys, indexes: Arc::clone(indexes), backlog, queue }
 }
 
 /// Catching up must not fill the disk, nor outrun compaction.
 fn may_catch_up(context: &Context) -> bool {
-    !context.disk.refusing() && !context.engine.has_index_debt()
+    let has_debt = || context.engine.level0_files(Family::Default) >= MAX_INDEX_FILES;
+    // A simulation must not depend on RocksDB's threads.
+    !context.disk.refusing() && (simulation::is_active() || !has_debt())
 }
 
 /// How many keys make [`MAX_QUEUED_TIME`], by a pass that has indexed this many in this time.
@@ -277,7 +281,7 @@ pub(crate) fn indexed_peers(context: &Context) -> Vec<u64> {
     // off the queue only after it has noted them.
     let regions = context.store.regions().into_iter();
     let replicas = Vec::from_iter(regions.map(|it| (it.peer(), it.descriptor().slots)));
-    let queue = context.engine.changed_keys();
+    let queue = &context.changed_keys;
     if queue.has_stale_slots() || queue.has_backlog() {
         return Vec::new();
     }

@@ -238,7 +238,7 @@ async fn settle_state(
 /// either. So they are still locked, or were unlocked after the pin.
 async fn validate(context: &Context, request: &SearchPart, state: &Pinned) -> Result<(), Failure> {
     try_join_all(request.regions.iter().map(|it| permit(context, it))).await?;
-    let changed = context.engine.changed_keys();
+    let changed = &context.changed_keys;
     let is_followed = |row: &bytes::Bytes| {
         UserKey::decode_metadata(row).is_ok_and(|key| changed.follows(key.namespace, &key.key))
     };

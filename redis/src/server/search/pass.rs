@@ -13,7 +13,6 @@ use std::time::Duration;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::search::Queue;
 use neokv_encoding::slot::SLOTS;
-use neokv_engine::backlog::{self, Backlog, PartId};
 use neokv_engine::simulation::{self, Place};
 use neokv_engine::{EngineError, Snapshot};
 use neokv_search::{Batch, Error, Index, Result};
@@ -22,6 +21,8 @@ use tokio::time::Instant;
 use super::definitions::discard;
 use super::source::{self, Keys, storage};
 use crate::server::Context;
+use crate::state::changed_keys::ChangedKeys;
+use crate::state::changed_keys::backlog::{self, Backlog, PartId};
 use crate::state::search::{IndexId, IndexMap, Turns};
 
 /// The time of a pass where several namespaces have indexes. The other keys go to the backlog, so
@@ -137,7 +138,7 @@ impl Pass<'_> {
 
     /// Adds keys to the backlog, or else marks their slots stale.
     fn put_off(&self, indexes: &mut IndexMap, keys: &[UserKey]) {
-        if self.context.engine.add_to_backlog(keys) {
+        if self.context.changed_keys.add_to_backlog(&self.context.engine, keys) {
             return;
         }
         for UserKey { slot, namespace, key } in keys {
@@ -204,7 +205,8 @@ impl Pass<'_> {
             }
         }
         self.write()?;
-        parts.iter().try_for_each(|id| self.context.engine.shrink_backlog(*id, 0)).map_err(storage)
+        let Context { engine, changed_keys, .. } = self.context;
+        parts.iter().try_for_each(|id| changed_keys.shrink_backlog(engine, *id, 0)).map_err(storage)
     }
 
     /// Gives a turn to the searched index, or else to one of the next namespace that is behind.
@@ -272,7 +274,7 @@ impl Pass<'_> {
         let mut has_paused = false;
         for part @ (part_id, _) in parts {
             let mut resume = resume_at.remove(part_id);
-            let keys = match engine.backlog_keys(*part) {
+            let keys = match ChangedKeys::backlog_keys(engine, *part) {
                 Err(error @ EngineError::Corruption { .. }) => {
                     tracing::error!(%error, "failed to read the backlog; starting a backfill");
                     return self.give_up(indexes, backlog, &[*part_id].into());
@@ -292,7 +294,10 @@ impl Pass<'_> {
                 }
             }
             self.write()?;
-            engine.shrink_backlog(*part_id, left.len()).map_err(storage)?;
+            self.context
+                .changed_keys
+                .shrink_backlog(engine, *part_id, left.len())
+                .map_err(storage)?;
             if has_paused {
                 break;
             }

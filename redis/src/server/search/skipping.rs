@@ -63,6 +63,6 @@ fn with_empty_index(context: &Context, open: Open, owner: u32, index: &Listed) -
         let cache = &context.services.indexes.cache;
         place.insert(Arc::new(Index::create_empty(id, definition, cache, &batch)));
     }
-    definitions::store(&context.engine, &indexes, &batch)?;
+    definitions::store(context, &indexes, &batch)?;
     Ok(Open { indexes: Arc::new(indexes), ..open })
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
-use neokv_engine::watches::owner_of;
+use neokv_encoding::spanning::owner_of;
 use neokv_engine::{Direction, Engine, ForeignRows, KeyRange, Read, Result, Snapshot};
 use parking_lot::Mutex;
 

@@ -36,6 +36,7 @@ use crate::server::leader::Leader;
 use crate::server::leader::loads::{self, Loaded};
 use crate::server::remote::refusal::led_region;
 use crate::server::responder::error_reply;
+use crate::state::key_watches::KeyWatch;
 use crate::state::stats::Use;
 
 /// What a call may read without the blocking pool.
@@ -276,7 +277,7 @@ impl Local<'_> {
                 // Validation would show that these rows were stale.
                 let point = region.read_applied(head.epoch)?;
                 delay_at(Place::Permitted).await;
-                Arc::new(ReadWatch { point, keys: context.engine.watch_keys(), rows: None })
+                Arc::new(ReadWatch { point, keys: KeyWatch::new(&context.key_watches), rows: None })
             }
         };
         for (index, key) in keys.iter().enumerate() {

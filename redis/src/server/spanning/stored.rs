@@ -5,13 +5,13 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, decode_metadata_prefix};
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::spanning::{
-    TransactionId, lock_bounds, lock_key, locked_key, region_lock, region_lock_prefix,
+    TransactionId, lock_bounds, lock_key, locked_key, owner_of, region_lock, region_lock_prefix,
 };
-use neokv_engine::watches::owner_of;
-use neokv_engine::{Direction, KeyRange, Read, region_locks};
+use neokv_engine::{Direction, KeyRange, Read};
 
 use super::waits::slot_of_row;
 use crate::error::CommandError;
+use crate::keyspace::lock_index::region_locks;
 use crate::namespace::in_database;
 use crate::peers::rpc::{ReadRange, Records, RowPage};
 

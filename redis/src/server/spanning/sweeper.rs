@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::calls::Participants;
 use super::settle::settle;
 use super::waits;
+use crate::keyspace::lock_index::read_listed;
 use crate::peers::rpc::{Body, Call};
 use crate::server::Context;
 use crate::server::remote::Origin;
@@ -78,9 +79,9 @@ pub(crate) fn read_rows(context: &Context) -> BTreeMap<TransactionId, Vec<Bytes>
     let all = (lock_bounds(SlotRange::ALL).0, record_bounds(SlotRange::ALL).1);
     let is_led = |slot| context.store.region_of_slot(slot).is_some_and(|it| it.is_serving());
     let mut found = BTreeMap::<_, Vec<_>>::new();
-    for row in context.engine.locks().rows(all) {
+    for row in context.locks.rows(all) {
         // A corrupt row is reported by the commands that meet it.
-        let Ok(Some(value)) = context.engine.read_listed(&row) else { continue };
+        let Ok(Some(value)) = read_listed(&context.engine, &row) else { continue };
         match RowKey::decode(&row).ok().filter(|key| is_led(key.slot())) {
             Some(RowKey::Record(id)) => drop(found.entry(id).or_default()),
             Some(RowKey::Lock(key)) if let Ok(id) = TransactionId::decode(&value) => {

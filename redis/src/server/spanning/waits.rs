@@ -13,7 +13,6 @@ use neokv_encoding::spanning::{
     TransactionId, lock_bounds, lock_key, locked_key, region_lock_namespace, region_lock_prefix,
 };
 use neokv_engine::Read;
-use neokv_engine::lock_index::ANY_REGION;
 use neokv_raftstore::Region;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -21,6 +20,7 @@ use crate::command::declare::keys::keys;
 use crate::command::{Args, Command};
 use crate::error::CommandError;
 use crate::evaluate::contention::{Claimed, Claims};
+use crate::keyspace::lock_index::ANY_REGION;
 use crate::machine::{LogCommand, RedisMachine};
 use crate::peers::rpc::{Body, Call};
 use crate::server::Context;
@@ -40,7 +40,7 @@ pub(crate) type Waited<'c> = Result<Claims<'c>, CommandError>;
 /// Whether the store has any lock or record.
 #[inline]
 pub(crate) fn has_locks(context: &Context) -> bool {
-    !context.engine.locks().is_empty()
+    !context.locks.is_empty()
 }
 
 /// Until when a request waits.
@@ -264,7 +264,7 @@ pub(super) async fn before_lock(
 
 /// The transaction that has locked a key, as far as memory shows.
 pub(super) fn holder(context: &Context, key: &[u8]) -> Option<TransactionId> {
-    if !context.engine.locks().may_be_locked(slot_of_row(key)) {
+    if !context.locks.may_be_locked(slot_of_row(key)) {
         return None;
     }
     let read = context.engine.cached_read();
@@ -273,7 +273,7 @@ pub(super) fn holder(context: &Context, key: &[u8]) -> Option<TransactionId> {
 
 /// The keys of the Region locks that may cover a slot of a stored namespace.
 fn region_locks(context: &Context, slot: u16, namespace: u32) -> Vec<Bytes> {
-    let locks = context.engine.locks();
+    let locks = &context.locks;
     let region = locks.may_be_locked(ANY_REGION).then(|| context.store.region_of_slot(slot));
     let Some(region) = region.flatten() else { return Vec::new() };
     let start = lock_key(&region_lock_prefix(region.descriptor().slots.start, namespace));
@@ -284,7 +284,7 @@ fn region_locks(context: &Context, slot: u16, namespace: u32) -> Vec<Bytes> {
 /// The keys that a transaction holds in some slots, if the store has a Region lock. Without one, it
 /// can be in the way only with the keys that were asked for.
 pub(super) fn held_by(context: &Context, slots: SlotRange, id: TransactionId) -> Vec<Bytes> {
-    if !context.engine.locks().may_be_locked(ANY_REGION) {
+    if !context.locks.may_be_locked(ANY_REGION) {
         return Vec::new();
     }
     let keys = locked_keys(context, slots, |_| true).into_iter();
@@ -297,7 +297,7 @@ pub(crate) fn locked_keys(
     slots: SlotRange,
     is_chosen: impl Fn(u32) -> bool,
 ) -> Vec<Bytes> {
-    let rows = context.engine.locks().rows(lock_bounds(slots));
+    let rows = context.locks.rows(lock_bounds(slots));
     let keys = rows.iter().filter_map(|row| locked_key(row));
     let chosen = keys.filter(|key| decode_metadata_prefix(key).is_ok_and(|it| is_chosen(it.1)));
     chosen.map(Bytes::copy_from_slice).collect()
@@ -313,7 +313,7 @@ pub(super) async fn until_released(
     let (row, by) = (lock_key(key), parking_lot::Mutex::new(by));
     let has_passed_on =
         || holder(context, key).is_some_and(|now| *by.lock().get_or_insert(now) != now);
-    let released = context.engine.locks().wait(&row, has_passed_on);
+    let released = context.locks.wait(&row, has_passed_on);
     match Instant::now() < deadline && timeout_at(deadline, released).await.is_ok() {
         true => Ok(()),
         false => Err(CommandError::Locked(key.clone())),

@@ -21,7 +21,7 @@ pub(super) async fn once(holds: impl Fn() -> bool) {
 
 /// Locks `key:0` and `key:1`, once all earlier transactions have ended.
 pub(super) async fn hold(cluster: &Cluster, age_us: u64) -> Stalled<'_> {
-    once(|| (1..=3).all(|node| cluster.context(node).engine.locks().is_empty())).await;
+    once(|| (1..=3).all(|node| cluster.context(node).locks.is_empty())).await;
     Stalled::lock(cluster, age_us).await
 }
 
@@ -238,7 +238,7 @@ async fn a_wait_for_a_lock_uses_neither_quota_nor_time_limit() {
         (&["SORT ids BY key:* GET other:*"], "[nil]"),
     ];
     for (age_us, (lines, reply)) in (1..).zip(requests) {
-        once(|| (1..=3).all(|node| cluster.context(node).engine.locks().is_empty())).await;
+        once(|| (1..=3).all(|node| cluster.context(node).locks.is_empty())).await;
         let holder = Stalled::lock_in(&cluster, 1, age_us).await;
         let (last, queued) = lines.split_last().unwrap();
         client.pipeline(queued).await;

@@ -267,7 +267,7 @@ async fn a_restart_needs_no_backfill_and_a_corrupt_index_gets_one() {
     let engine = node.context().engine.clone();
     let report = verify_indexes(&engine, &[]);
     assert_eq!((report.documents, report.is_partial, &report.problems[..]), (100, true, &[][..]));
-    assert_eq!(engine.changed_keys().len(), 3);
+    assert_eq!(node.context().changed_keys.len(), 3);
     let mut client = Client::connect(node.serve().await.unwrap()).await;
     client.check(&[(COUNT, "[99]")]).await;
 
@@ -343,7 +343,7 @@ async fn a_backlog_slows_only_its_own_writers_and_may_become_a_backfill() {
     let keys = [UserKey::new(0, "d:1".into())];
 
     let stalled = indexes.indexer.lock().await;
-    assert!(engine.add_to_backlog(&keys));
+    assert!(node.context().changed_keys.add_to_backlog(engine, &keys));
     other.check(&[("HSET e:1 t x", "1"), ("SET other 1", "OK")]).await;
     assert_eq!(indexes.throttled.load(Ordering::Relaxed), 0);
     client.send("HSET d:2 t x").await;
@@ -360,11 +360,13 @@ async fn a_backlog_slows_only_its_own_writers_and_may_become_a_backfill() {
 
     // Too long a backlog is given up in one pass, and so is that of no index.
     let stalled = indexes.indexer.lock().await;
-    assert!(engine.add_to_backlog(&vec![keys[0].clone(); 1_100_000]));
-    assert!(engine.add_to_backlog(&[UserKey::new(7, "dropped".into())]));
+    assert!(node.context().changed_keys.add_to_backlog(engine, &vec![keys[0].clone(); 1_100_000]));
+    assert!(
+        node.context().changed_keys.add_to_backlog(engine, &[UserKey::new(7, "dropped".into())])
+    );
     drop(stalled);
     client.ask("FT.INFO i").await;
-    assert!(!engine.changed_keys().has_backlog());
+    assert!(!node.context().changed_keys.has_backlog());
     client.check(&[(COUNT, "[2]")]).await;
     node.stop().await;
 }

@@ -36,12 +36,12 @@ pub(crate) async fn hold_commits(
 ) -> Option<OwnedRwLockWriteGuard<()>> {
     let (engine, commits) = (&context.engine, Arc::clone(&context.evaluator.contention.commits));
     let held = timeout_at(deadline, commits.write_owned()).await.ok()?;
-    for row in engine.locks().rows(record_bounds(SlotRange::ALL)) {
+    for row in context.locks.rows(record_bounds(SlotRange::ALL)) {
         let region = context.store.region_of_slot(RowKey::decode(&row).ok()?.slot());
         let is_pending =
             || engine.peek(Family::Expire, &row).flatten().is_some_and(|it| !is_committed(&it));
         if region.is_some_and(|region| region.is_serving()) {
-            timeout_at(deadline, engine.locks().wait(&row, is_pending)).await.ok()?;
+            timeout_at(deadline, context.locks.wait(&row, is_pending)).await.ok()?;
         }
     }
     Some(held)

@@ -12,6 +12,7 @@ use neokv_resp::Reply;
 
 use super::replayer::{Failure, Replayer};
 use crate::keyspace::cursor_table::CursorTable;
+use crate::keyspace::lock_index::LockIndex;
 use crate::machine::{Bounds, Draft, RedisMachine, Statement};
 
 /// One Region with all slots, and without a log.
@@ -32,6 +33,8 @@ impl Offline<'_> {
     /// # Errors
     /// The engine has failed, or a change does not fit the rows.
     pub fn replay(&mut self, changes: &[Change]) -> Result<(), Failure> {
+        // Without the index, every command would look for a lock.
+        LockIndex::of(self.engine)?;
         self.run(|replayer| replayer.replay(changes))
     }
 

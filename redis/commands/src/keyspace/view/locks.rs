@@ -6,10 +6,11 @@ use neokv_encoding::key::{UserKey, decode_metadata_prefix};
 use neokv_encoding::spanning::{
     TransactionId, lock_bounds, lock_key, locked_key, region_lock_namespace, region_lock_prefix,
 };
-use neokv_engine::{Direction, KeyRange, region_locks};
+use neokv_engine::{Direction, KeyRange};
 
 use super::View;
 use crate::error::CommandError;
+use crate::keyspace::lock_index::region_locks;
 use crate::namespace::in_database;
 
 impl View<'_> {

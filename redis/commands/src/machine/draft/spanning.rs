@@ -9,8 +9,7 @@ use neokv_encoding::hlc;
 use neokv_encoding::key::{self, ExpireKey, UserKey};
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::slot_stats::SlotStats;
-use neokv_encoding::spanning::{Change, Writes};
-use neokv_engine::watches::owner_of;
+use neokv_encoding::spanning::{Change, Writes, owner_of};
 use neokv_engine::{Direction, ForeignRows, KeyRange};
 
 use super::Draft;

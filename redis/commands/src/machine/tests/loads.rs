@@ -35,6 +35,7 @@ fn reopen_with(bench: &mut Bench, options: Options) {
     bench.engine.flush().unwrap();
     bench.engine = Engine::open(other.path(), &Options::default()).unwrap();
     bench.engine = Engine::open(&dir, &Options { statistics: true, ..options }).unwrap();
+    crate::keyspace::lock_index::LockIndex::of(&bench.engine).unwrap();
     // A compaction would count as misses.
     bench.engine.wait_for_background_work().unwrap();
     bench.view().key_count().unwrap();

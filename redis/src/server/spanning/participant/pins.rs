@@ -17,6 +17,7 @@ use crate::server::leader::loads;
 use crate::server::leader::region_read::RegionRead;
 use crate::server::spanning::stored::check_all_keys;
 use crate::server::spanning::waits;
+use crate::state::key_watches::KeyWatch;
 
 impl Local<'_> {
     /// Takes a snapshot, and keeps it unless a transaction may have written only some of its keys.
@@ -30,7 +31,8 @@ impl Local<'_> {
             let waited = waits::before_read(context, place, None, waits::deadline(context)).await;
             waited.map_err(Failure::Command)?;
         }
-        let (mut point, keys) = (region.read_applied(head.epoch)?, context.engine.watch_keys());
+        let mut point = region.read_applied(head.epoch)?;
+        let keys = KeyWatch::new(&context.key_watches);
         keys.add_namespace(head.namespace);
         let rows = FrozenEngine::new(&context.engine);
         point.now_ms = region.read_latest(&point, |_, now_ms| now_ms)?;

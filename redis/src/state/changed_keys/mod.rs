@@ -8,10 +8,14 @@
 //! write. Markers that are named after their keys cost far more: each scan passes tombstones.
 //!
 //! A range that is deleted or replaced is queued as **stale** slots. Keys that do not fit go to the
-//! [backlog](crate::backlog).
+//! [`backlog`].
 //!
 //! It also notes when a followed key was last locked or unlocked, because a snapshot from before
 //! that may have only a part of a transaction across Regions.
+
+pub(crate) mod backlog;
+mod stored_backlog;
+mod stored_queue;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -21,23 +25,22 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, decode_metadata_prefix, prefix_end};
 use neokv_encoding::search::Queue;
 use neokv_encoding::slot::{SLOTS, SlotRange};
-use neokv_encoding::spanning::locked_key;
+use neokv_encoding::spanning::{locked_key, owner_of};
+use neokv_engine::{KeyRange, LocalRows, Observer, Result, Write};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::backlog::Backlog;
-use crate::range::KeyRange;
-use crate::watches::owner_of;
+use self::backlog::Backlog;
 
 /// The memory that queued keys may take between writes, and what each takes besides its name.
 const MAX_BYTES: usize = 8 << 20;
 const KEY_OVERHEAD: usize = 64;
 
 /// A stored namespace, and what its followed keys start with.
-pub type Prefix = (u32, Vec<u8>);
+pub(crate) type Prefix = (u32, Vec<u8>);
 
 /// The queue of one store.
 #[derive(Debug, Default)]
-pub struct ChangedKeys {
+pub(crate) struct ChangedKeys {
     /// Spares the writes of a store without indexes the lock.
     is_active: AtomicBool,
     is_full: AtomicBool,
@@ -46,11 +49,11 @@ pub struct ChangedKeys {
     state: Mutex<State>,
     backlog: Mutex<Backlog>,
     /// Held while the queue's row or the backlog is written.
-    pub(crate) saved: Mutex<Queue>,
+    saved: Mutex<Queue>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct State {
+struct State {
     /// Sorted, and none extends another.
     prefixes: Vec<Prefix>,
     /// By their rows in `metadata`.
@@ -72,44 +75,44 @@ struct Writes {
 impl ChangedKeys {
     /// The number of queued keys and ranges.
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len.load(Ordering::Acquire)
     }
 
     /// Whether nothing is queued.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Whether any keys are followed. It takes no lock.
     #[inline]
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.is_active.load(Ordering::Relaxed)
     }
 
     /// Whether any slots are queued.
-    pub fn has_stale_slots(&self) -> bool {
+    pub(crate) fn has_stale_slots(&self) -> bool {
         !self.state.lock().stale.is_empty()
     }
 
     /// The last write that has locked or unlocked a followed key of a namespace; 0 if none has.
-    pub fn last_lock_write(&self, namespace: u32) -> u64 {
+    pub(crate) fn last_lock_write(&self, namespace: u32) -> u64 {
         self.state.lock().lock_writes.get(&namespace).copied().unwrap_or(0)
     }
 
     /// The keys that have left the queue without being indexed. To miss none, ask the queue first.
-    pub fn backlog(&self) -> Backlog {
+    pub(crate) fn backlog(&self) -> Backlog {
         self.backlog.lock().clone()
     }
 
     /// Whether there are any. It takes no lock.
     #[inline]
-    pub fn has_backlog(&self) -> bool {
+    pub(crate) fn has_backlog(&self) -> bool {
         self.has_backlog.load(Ordering::Relaxed)
     }
 
     /// Whether the backlog may have a key with the same followed prefix as this one.
-    pub fn has_backlog_beside(&self, namespace: u32, key: &[u8]) -> bool {
+    pub(crate) fn has_backlog_beside(&self, namespace: u32, key: &[u8]) -> bool {
         let state = self.state.lock();
         let followed = state.prefix_of(namespace, key).and_then(|at| state.prefixes.get(at));
         let prefixes = Vec::from_iter(followed.map(|it| Bytes::copy_from_slice(&it.1)));
@@ -117,39 +120,29 @@ impl ChangedKeys {
         !prefixes.is_empty() && self.backlog().parts_under(namespace, &prefixes).next().is_some()
     }
 
-    pub(crate) fn change_backlog(&self, change: impl FnOnce(&mut Backlog)) {
+    fn change_backlog(&self, change: impl FnOnce(&mut Backlog)) {
         let mut backlog = self.backlog.lock();
         change(&mut backlog);
         self.has_backlog.store(!backlog.is_empty(), Ordering::Relaxed);
     }
 
     #[inline]
-    pub(crate) fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
     }
 
     /// Whether the writes of a key are queued.
-    pub fn follows(&self, namespace: u32, key: &[u8]) -> bool {
+    pub(crate) fn follows(&self, namespace: u32, key: &[u8]) -> bool {
         self.prefix_of(namespace, key).is_some()
     }
 
     /// The position of the followed prefix that a key has.
-    pub(crate) fn prefix_of(&self, namespace: u32, key: &[u8]) -> Option<usize> {
+    fn prefix_of(&self, namespace: u32, key: &[u8]) -> Option<usize> {
         self.state.lock().prefix_of(namespace, key)
     }
 
-    /// Lets a write add its rows, if any keys are followed. The caller holds the order of writes.
-    #[inline]
-    pub(crate) fn note(&self, add: impl FnOnce(&mut State)) {
-        if self.is_active.load(Ordering::Relaxed) {
-            let mut state = self.state.lock();
-            add(&mut state);
-            self.count(state);
-        }
-    }
-
     /// The caller holds the order of writes.
-    pub(crate) fn follow(&self, mut prefixes: Vec<Prefix>) {
+    fn set_prefixes(&self, mut prefixes: Vec<Prefix>) {
         prefixes.sort_unstable();
         prefixes.dedup_by(|next, kept| next.0 == kept.0 && next.1.starts_with(&kept.1));
         self.is_active.store(!prefixes.is_empty(), Ordering::Relaxed);
@@ -157,7 +150,7 @@ impl ChangedKeys {
     }
 
     /// Adds what an earlier run has saved.
-    pub(crate) fn restore(&self, queue: Queue) {
+    fn restore(&self, queue: Queue) {
         let mut state = self.state.lock();
         queue.stale.iter().for_each(|(namespace, slots)| state.add_stale(*namespace, *slots, 0));
         queue.keys.iter().for_each(|key| state.add_row(Family::Metadata, key, 0));
@@ -166,7 +159,7 @@ impl ChangedKeys {
     }
 
     /// What the writes up to this one have changed.
-    pub(crate) fn up_to(&self, write: u64) -> Queue {
+    fn up_to(&self, write: u64) -> Queue {
         let state = self.state.lock();
         let keys = state.keys.iter().filter(|it| it.1.first <= write).map(|it| it.0.clone());
         let stale = state.stale.iter().filter(|it| it.1.first <= write).map(|it| *it.0);
@@ -175,13 +168,13 @@ impl ChangedKeys {
     }
 
     /// Forgets the writes up to this one.
-    pub(crate) fn forget_up_to(&self, write: u64) {
+    fn forget_up_to(&self, write: u64) {
         self.state.lock().stale.retain(|_, writes| writes.keep_after(write));
         self.forget_keys_up_to(write);
     }
 
     /// Likewise, but keeps the stale slots.
-    pub(crate) fn forget_keys_up_to(&self, write: u64) {
+    fn forget_keys_up_to(&self, write: u64) {
         let mut state = self.state.lock();
         state.keys.retain(|_, writes| writes.keep_after(write));
         state.bytes = state.keys.keys().map(|key| key.len() + KEY_OVERHEAD).sum();
@@ -189,7 +182,7 @@ impl ChangedKeys {
     }
 
     /// Queues the slots of keys that any write up to this one may have changed.
-    pub(crate) fn mark_stale(&self, keys: &[UserKey], write: u64) {
+    fn mark_stale(&self, keys: &[UserKey], write: u64) {
         let mut state = self.state.lock();
         for key in keys {
             let slot = (key.namespace, key.slot, key.slot + 1);
@@ -200,7 +193,7 @@ impl ChangedKeys {
     }
 
     /// Queues all slots of all followed namespaces, before any write.
-    pub(crate) fn mark_all_stale(&self) {
+    fn mark_all_stale(&self) {
         let mut state = self.state.lock();
         state.add_ranges(&[(Family::Metadata, KeyRange::new([], []))], 0);
         self.count(state);
@@ -210,6 +203,26 @@ impl ChangedKeys {
         // A reader that sees the shorter queue must see the longer backlog.
         self.len.store(state.keys.len() + state.stale.len(), Ordering::Release);
         self.is_full.store(state.bytes > MAX_BYTES, Ordering::Relaxed);
+    }
+}
+
+impl Observer for ChangedKeys {
+    fn writing(&self, write: &Write<'_>, publish: &mut dyn FnMut()) {
+        if self.is_active() {
+            let mut state = self.state.lock();
+            write.for_each_row(|family, row| state.add_row(family, row, write.number));
+            state.add_ranges(write.ranges, write.number);
+            self.count(state);
+        }
+        publish();
+    }
+
+    fn written(&self, local: &dyn LocalRows) {
+        self.spill_if_full(local);
+    }
+
+    fn save(&self, local: &dyn LocalRows) -> Result<()> {
+        self.save_queue(local)
     }
 }
 
@@ -229,7 +242,7 @@ impl State {
     }
 
     /// Queues the key that a row belongs to.
-    pub(crate) fn add_row(&mut self, family: Family, row: &[u8], write: u64) {
+    fn add_row(&mut self, family: Family, row: &[u8], write: u64) {
         if family == Family::Expire {
             return self.note_lock(row, write);
         }
@@ -259,7 +272,10 @@ impl State {
     }
 
     /// Queues the slots of ranges whose rows are deleted or replaced.
-    pub(crate) fn add_ranges(&mut self, ranges: &[(Family, KeyRange)], write: u64) {
+    fn add_ranges(&mut self, ranges: &[(Family, KeyRange)], write: u64) {
+        if ranges.is_empty() {
+            return;
+        }
         let mut namespaces = Vec::from_iter(self.prefixes.iter().map(|it| it.0));
         namespaces.dedup();
         for (_, range) in ranges.iter().filter(|it| it.0 == Family::Metadata) {

@@ -4,46 +4,45 @@
 //! progress, a purge, or a step of a rank index. It may report a change that did not concern its
 //! keys, because it keeps only their hashes, and because a deleted range breaks all watches.
 
+use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use foldhash::quality::RandomState;
-use hashbrown::HashMap;
 use neokv_encoding::family::Family;
-use neokv_encoding::spanning::locked_key;
+use neokv_encoding::spanning::owner_of;
+use neokv_engine::{Observer, Write};
 use parking_lot::Mutex;
 
-/// The open watches of a store. A write holds their lock until it is visible, so a watch either
-/// begins before the write and breaks, or its owner reads what was written.
+/// The open watches of a store.
 #[derive(Debug, Default)]
-pub(crate) struct Watches {
+pub(crate) struct KeyWatches(Mutex<Watches>);
+
+impl Observer for KeyWatches {
+    fn writing(&self, write: &Write<'_>, publish: &mut dyn FnMut()) {
+        let mut watches = self.0.lock();
+        if !write.ranges.is_empty() {
+            watches.touch_all();
+        } else if !watches.by_key.is_empty() {
+            write.for_each_row(|family, row| watches.touch(family, row));
+        }
+        // Under the lock, so a watch either begins before the write and breaks, or its owner reads
+        // what was written.
+        publish();
+    }
+}
+
+#[derive(Debug, Default)]
+struct Watches {
     hasher: RandomState,
     /// By the hash of a key or namespace: the flags that a write of it sets.
     by_key: HashMap<u64, Vec<Arc<AtomicBool>>, RandomState>,
 }
 
-/// The slot and namespace, and the name, of the key that a row or a lock belongs to.
-pub fn owner_of(family: Family, row: &[u8]) -> Option<(&[u8; 6], &[u8])> {
-    let (prefix, rest) = row.split_first_chunk()?;
-    match family {
-        Family::Expire => locked_key(row)?.split_first_chunk(),
-        Family::Metadata => Some((prefix, rest)),
-        Family::Subkey | Family::ZsetScore => {
-            let (length, rest) = rest.split_first_chunk()?;
-            Some((prefix, rest.get(..usize::try_from(u32::from_be_bytes(*length)).ok()?)?))
-        }
-        _ => None,
-    }
-}
-
 impl Watches {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.by_key.is_empty()
-    }
-
     /// Breaks the watches of the key that a row belongs to, and of its namespace.
-    pub(crate) fn touch(&mut self, family: Family, row: &[u8]) {
+    fn touch(&mut self, family: Family, row: &[u8]) {
         let Some(owner @ ([_, _, namespace @ ..], _)) = owner_of(family, row) else { return };
         for hash in [self.hasher.hash_one(owner), self.hasher.hash_one(namespace)] {
             let broken = self.by_key.remove(&hash);
@@ -52,38 +51,43 @@ impl Watches {
     }
 
     /// Breaks all watches.
-    pub(crate) fn touch_all(&mut self) {
+    fn touch_all(&mut self) {
         self.by_key.drain().flat_map(|(_, it)| it).for_each(|it| it.store(true, Ordering::SeqCst));
     }
 }
 
 /// Watches keys until it is dropped.
 #[derive(Debug)]
-pub struct KeyWatch {
-    watches: Arc<Mutex<Watches>>,
+pub(crate) struct KeyWatch {
+    watches: Arc<KeyWatches>,
     hashes: Mutex<Vec<u64>>,
     has_changed: Arc<AtomicBool>,
 }
 
 impl KeyWatch {
-    pub(crate) fn new(watches: Arc<Mutex<Watches>>) -> KeyWatch {
-        KeyWatch { watches, hashes: Mutex::default(), has_changed: Arc::default() }
+    /// A watch without keys.
+    pub(crate) fn new(watches: &Arc<KeyWatches>) -> KeyWatch {
+        KeyWatch {
+            watches: Arc::clone(watches),
+            hashes: Mutex::default(),
+            has_changed: Arc::default(),
+        }
     }
 
     /// Adds a key, by its row in `metadata`. It covers the reads that begin afterwards.
-    pub fn add(&self, record: &[u8]) {
+    pub(crate) fn add(&self, record: &[u8]) {
         if let Some(owner) = owner_of(Family::Metadata, record) {
             self.add_hashed(owner);
         }
     }
 
     /// Adds all keys of a stored namespace, also those that do not exist yet.
-    pub fn add_namespace(&self, namespace: u32) {
+    pub(crate) fn add_namespace(&self, namespace: u32) {
         self.add_hashed(namespace.to_be_bytes());
     }
 
     fn add_hashed(&self, watched: impl Hash) {
-        let mut watches = self.watches.lock();
+        let mut watches = self.watches.0.lock();
         let hash = watches.hasher.hash_one(watched);
         let flags = watches.by_key.entry(hash).or_default();
         if !flags.iter().any(|it| Arc::ptr_eq(it, &self.has_changed)) {
@@ -93,7 +97,7 @@ impl KeyWatch {
     }
 
     /// Whether one of its keys may have been written since it was added.
-    pub fn has_changed(&self) -> bool {
+    pub(crate) fn has_changed(&self) -> bool {
         self.has_changed.load(Ordering::SeqCst)
     }
 }
@@ -102,14 +106,14 @@ impl Drop for KeyWatch {
     fn drop(&mut self) {
         for hash in self.hashes.get_mut() {
             // Locked for each key, so that a large watch does not hold up apply.
-            let by_key = &mut self.watches.lock().by_key;
+            let by_key = &mut self.watches.0.lock().by_key;
             let Some(flags) = by_key.get_mut(hash) else { continue };
             flags.retain(|it| !Arc::ptr_eq(it, &self.has_changed));
             if flags.is_empty() {
                 by_key.remove(hash);
             }
         }
-        let by_key = &mut self.watches.lock().by_key;
+        let by_key = &mut self.watches.0.lock().by_key;
         by_key.shrink_to(4 * by_key.len().max(64));
     }
 }
@@ -117,19 +121,21 @@ impl Drop for KeyWatch {
 #[cfg(test)]
 mod tests {
     use neokv_encoding::key::UserKey;
+    use neokv_engine::{Batch, Engine, Options};
 
     use super::*;
-    use crate::{Batch, Engine, Options};
 
     #[test]
     fn a_watch_sees_each_row_of_its_keys_and_no_other() {
         let dir = tempfile::tempdir().unwrap();
         let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+        let watches = Arc::new(KeyWatches::default());
+        engine.observe(watches.clone()).unwrap();
         let key = UserKey::new(1, "{a}".into());
         let breaks = |fill: &dyn Fn(&mut Batch<'_>)| {
             let mut batch = engine.batch();
             fill(&mut batch);
-            let [watch, ended] = [(); 2].map(|()| engine.watch_keys());
+            let [watch, ended] = [(); 2].map(|()| KeyWatch::new(&watches));
             watch.add(&key.metadata());
             ended.add(&key.metadata());
             drop(ended);
@@ -143,13 +149,13 @@ mod tests {
                 (Family::Subkey, other.v1_string()),
                 (Family::ZsetScore, other.score(7, 1.0, b"member")),
             ] {
-                let all = engine.watch_keys();
+                let all = KeyWatch::new(&watches);
                 all.add_namespace(1);
                 assert_eq!(breaks(&|batch| batch.delete(family, &row)), other == key, "{row:?}");
                 assert_eq!(all.has_changed(), other.namespace == 1, "{row:?}");
             }
         }
-        assert!(engine.0.rows.watches.lock().is_empty());
+        assert!(watches.0.lock().by_key.is_empty());
         assert!(breaks(&|batch| batch.delete_range(Family::Metadata, [0], [255])));
     }
 }
