@@ -8,6 +8,7 @@ use std::cell::Cell;
 use rocksdb::ErrorKind;
 
 use crate::error::{EngineError, Result};
+use crate::simulation::{self, Place};
 
 /// What a look-up and a seek count as, in rows: about as long as each takes compared with a step to
 /// the next row.
@@ -22,9 +23,19 @@ pub struct ReadBudget {
     pub bytes: usize,
 }
 
+/// Where a budgeted read may look for rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tier {
+    /// For a thread that must not wait.
+    Memory,
+    /// For a thread of the read pool.
+    Disk,
+}
+
 /// What is left of a budget, and whether it was enough.
 #[derive(Debug)]
 pub(crate) struct Remaining {
+    pub(crate) tier: Tier,
     whole: u32,
     rows: Cell<u32>,
     bytes: Cell<usize>,
@@ -33,8 +44,9 @@ pub(crate) struct Remaining {
 }
 
 impl Remaining {
-    pub(crate) fn new(budget: ReadBudget) -> Remaining {
+    pub(crate) fn new(budget: ReadBudget, tier: Tier) -> Remaining {
         Remaining {
+            tier,
             whole: budget.rows,
             rows: Cell::new(budget.rows),
             bytes: Cell::new(budget.bytes),
@@ -53,15 +65,34 @@ impl Remaining {
         Ok(())
     }
 
-    /// Takes bytes off the budget, or all that is left. Only the next charge fails.
-    pub(crate) fn overdraw(&self, bytes: usize) {
-        self.bytes.update(|left| left.saturating_sub(bytes));
+    /// Runs a look-up within the budget.
+    #[inline]
+    pub(crate) fn look_up<V: AsRef<[u8]>>(
+        &self,
+        key: &[u8],
+        get: impl FnOnce() -> Result<Option<V>>,
+    ) -> Result<Option<V>> {
+        self.charge(LOOK_UP_ROWS, key.len())?;
+        let found = get()?;
+        let bytes = found.as_ref().map_or(0, |value| value.as_ref().len());
+        match self.tier {
+            Tier::Memory => self.charge(0, bytes)?,
+            // A large row has been read by now. Refusing it would only have it read again.
+            Tier::Disk => self.bytes.update(|left| left.saturating_sub(bytes)),
+        }
+        Ok(found)
     }
 
-    /// A look-up of a key of this length.
+    /// Runs a look-up in the store. A simulation makes some of them miss memory.
     #[inline]
-    pub(crate) fn charge_look_up(&self, key: usize) -> Result<()> {
-        self.charge(LOOK_UP_ROWS, key)
+    pub(crate) fn in_store<V>(
+        &self,
+        get: impl FnOnce() -> std::result::Result<V, rocksdb::Error>,
+    ) -> Result<V> {
+        if self.tier == Tier::Memory && simulation::chooses(Place::Prefetch) {
+            return Err(self.miss());
+        }
+        get().map_err(|error| self.refusal(error))
     }
 
     /// The start of a walk, or a jump within it.

@@ -8,39 +8,39 @@
 //! built again elsewhere, from an ordinary [`Snapshot`].
 //!
 //! ```text
-//!                           ┌─ enough ──────────────────────► the answer
-//! budgeted read ─ handler ──┤
-//!                           └─ a block is on disk, many deleted rows, the budget used up:
-//!                              BudgetExceeded ──► thrown away, and built again on a snapshot
+//!                   ┌─ enough ──────────────────────────────────────────► the answer
+//! in memory ────────┼─ a block is on disk ──► again on the read pool ───► the answer
+//!                   └─ many rows ───────────► again on a plain snapshot ► the answer
 //! ```
 //!
-//! A budgeted read sees one state, as every snapshot does. The second attempt may see a newer
-//! state, which makes no difference to a client that has no answer yet.
+//! Each attempt sees one state. A later one may see a newer state, which makes no difference to a
+//! client that has no answer yet.
 
 use neokv_encoding::family::Family;
 use neokv_encoding::slot::SlotRange;
 use rocksdb::ReadTier;
 
-use crate::budget::{ReadBudget, Remaining};
+use crate::budget::{ReadBudget, Remaining, Tier};
 use crate::cursor::Cursor;
 use crate::error::Result;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
-use crate::simulation::{self, Place};
 use crate::snapshot::Snapshot;
 use crate::source::Caching;
 
-/// A snapshot that reads only what is in memory, within a [`ReadBudget`]. From
-/// [`crate::Engine::budgeted_read`].
+/// A snapshot that refuses to read more than a [`ReadBudget`]. From
+/// [`crate::Engine::budgeted_read`] or [`crate::Engine::read_within`].
 pub struct BudgetedRead<'a> {
     snapshot: Snapshot<'a>,
     remaining: Remaining,
 }
 
 impl<'a> BudgetedRead<'a> {
-    pub(crate) fn take(mut snapshot: Snapshot<'a>, budget: ReadBudget) -> BudgetedRead<'a> {
-        snapshot.options.set_read_tier(ReadTier::BlockCache);
-        BudgetedRead { snapshot, remaining: Remaining::new(budget) }
+    pub(crate) fn new(mut snapshot: Snapshot<'a>, budget: ReadBudget, tier: Tier) -> Self {
+        if tier == Tier::Memory {
+            snapshot.options.set_read_tier(ReadTier::BlockCache);
+        }
+        BudgetedRead { snapshot, remaining: Remaining::new(budget, tier) }
     }
 
     /// Whether something was refused with [`crate::EngineError::BudgetExceeded`]. Then no answer
@@ -70,21 +70,13 @@ impl Read for BudgetedRead<'_> {
     }
 
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
-        self.remaining.charge_look_up(key.len())?;
-        if simulation::chooses(Place::Prefetch) {
-            return Err(self.remaining.miss());
-        }
-        let found = self
-            .snapshot
-            .get_with(family, key, &self.snapshot.options)
-            .map_err(|error| self.remaining.refusal(error))?;
-        self.remaining.charge(0, found.as_ref().map_or(0, |value| value.len()))?;
-        Ok(found)
+        let get = || self.snapshot.get_with(family, key, &self.snapshot.options);
+        self.remaining.look_up(key, || self.remaining.in_store(get))
     }
 
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
         self.remaining.charge_seek()?;
-        Ok(self.snapshot.cursor_with(family, range, direction, Caching::Only(&self.remaining)))
+        Ok(self.snapshot.cursor_with(family, range, direction, Caching::within(&self.remaining)))
     }
 
     fn charge_element(&self, bytes: usize) -> Result<()> {

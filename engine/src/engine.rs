@@ -39,7 +39,7 @@ use rocksdb::{DB, ReadOptions, WriteBatch, WriteOptions};
 
 use crate::ballast::Ballast;
 use crate::batch::{Batch, LogBatch, TrackedWrites};
-use crate::budget::ReadBudget;
+use crate::budget::{ReadBudget, Tier};
 use crate::budgeted_read::BudgetedRead;
 use crate::db::Db;
 use crate::error::{EngineError, Result};
@@ -208,7 +208,12 @@ impl Engine {
 
     /// Freezes the present state for a read within `budget` that touches only what is in memory.
     pub fn budgeted_read(&self, budget: ReadBudget) -> BudgetedRead<'_> {
-        BudgetedRead::take(self.snapshot(), budget)
+        self.read_within(budget, Tier::Memory)
+    }
+
+    /// The same in either tier. What it reads from the disk stays in the caches.
+    pub fn read_within(&self, budget: ReadBudget, tier: Tier) -> BudgetedRead<'_> {
+        BudgetedRead::new(self.snapshot(), budget, tier)
     }
 
     /// An empty batch whose reads see its own writes.

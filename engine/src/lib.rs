@@ -54,7 +54,7 @@
 //! | `batch`, `row_writes`, `overlay` | writing, and writing tentatively |
 //! | `orphans`, `health` | RocksDB's work in the background |
 //! | `engine` | all of them behind one type |
-//! | `cached_read`, `read_pool`, `dry_read` | leaving the wait for the disk to other threads |
+//! | `cached_read`, `read_pool` | leaving the wait for the disk to other threads |
 //! | [`identity`], `maintenance`, `size`, `space`, [`sst`], `stats`, [`transfer`], `digest` | what else an engine can do |
 //! | `debt` | postponed work, for flow control |
 //! | `live_share`, [`reclaim`] | giving back the space of deleted data |
@@ -96,7 +96,6 @@ mod digest;
 #[cfg(test)]
 #[path = "../tests/it/disk_trace.rs"]
 mod disk_trace;
-mod dry_read;
 mod engine;
 mod error;
 pub mod families;
@@ -151,14 +150,13 @@ pub mod transfer;
 pub mod wal;
 
 pub use batch::{Batch, LogBatch};
-pub use budget::ReadBudget;
+pub use budget::{ReadBudget, Tier};
 pub use budgeted_read::BudgetedRead;
 pub use cached_read::CachedRead;
 pub use copy::copy_stopped;
 pub use cursor::Cursor;
 pub use deleted::tombstones_skipped;
 pub use digest::{Digest, FrozenEngine};
-pub use dry_read::DryRead;
 pub use engine::{Durability, Engine};
 pub use error::{Action, EngineError, Result};
 pub use fetch::RowKeys;

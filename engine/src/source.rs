@@ -3,7 +3,7 @@
 use neokv_encoding::family::Family;
 use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, ReadTier};
 
-use crate::budget::Remaining;
+use crate::budget::{Remaining, Tier};
 use crate::db::Db;
 use crate::deleted::count_tombstone;
 use crate::error::{EngineError, Result};
@@ -57,6 +57,16 @@ pub(crate) struct Source<'a> {
 pub(crate) enum Hit<'a> {
     RocksDb(RawIterator<'a>),
     Table(Box<TableWalk<'a>>),
+}
+
+impl<'a> Caching<'a> {
+    /// How a scan with a budget uses the caches.
+    pub(crate) fn within(budget: &'a Remaining) -> Caching<'a> {
+        match budget.tier {
+            Tier::Memory => Caching::Only(budget),
+            Tier::Disk => Caching::Warm(budget),
+        }
+    }
 }
 
 impl Hit<'_> {

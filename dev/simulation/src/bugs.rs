@@ -222,9 +222,9 @@ pub const BUGS: &[Bug] = &[
         ]],
     },
     Bug {
-        name: "the reply of a dry run is sent",
-        seeds: (20, ""),
-        edits: &[["engine/src/dry_read.rs", "self.deferred.borrow().is_empty()", "true"]],
+        name: "a read over its budget on the pool is answered",
+        seeds: (200, "model"),
+        edits: &[["redis/src/server/leader/region_read.rs", "!loading.is_spent()", "true"]],
     },
     Bug {
         name: "a read over its budget is answered",

@@ -1,31 +1,43 @@
 //! Reading an overlay as a [`BudgetedRead`](crate::BudgetedRead) reads a snapshot.
 
+use std::borrow::Borrow;
+use std::marker::PhantomData;
+
 use neokv_encoding::family::Family;
 use rocksdb::{ReadOptions, ReadTier};
 
 use super::Overlay;
-use crate::budget::{ReadBudget, Remaining};
+use crate::budget::{ReadBudget, Remaining, Tier};
 use crate::cursor::Cursor;
 use crate::error::Result;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
-use crate::simulation::{self, Place};
 use crate::source::Caching;
 
-/// A read of an [`Overlay`] that touches only what is in memory, within a [`ReadBudget`].
-pub struct BudgetedOverlay<'a> {
-    overlay: &'a Overlay<'a>,
+/// An [`Overlay`], borrowed or owned, that refuses to read more than a [`ReadBudget`].
+pub struct BudgetedOverlay<'a, O = &'a Overlay<'a>> {
+    overlay: O,
     remaining: Remaining,
+    _store: PhantomData<&'a ()>,
 }
 
-impl Overlay<'_> {
+impl<'a> Overlay<'a> {
     /// Begins a read that neither waits for the disk nor reads more than `budget`.
     #[must_use]
     pub fn budgeted(&self, budget: ReadBudget) -> BudgetedOverlay<'_> {
-        BudgetedOverlay { overlay: self, remaining: Remaining::new(budget) }
+        BudgetedOverlay::new(self, budget, Tier::Memory)
     }
 
-    fn cached_reads(&self) -> &ReadOptions {
+    /// Gives all its further reads one budget.
+    #[must_use]
+    pub fn into_budgeted(self, budget: ReadBudget, tier: Tier) -> BudgetedOverlay<'a, Self> {
+        BudgetedOverlay::new(self, budget, tier)
+    }
+
+    fn read_options(&self, tier: Tier) -> &ReadOptions {
+        if tier == Tier::Disk {
+            return &self.base.options;
+        }
         self.cached_reads.get_or_init(|| {
             let mut options = ReadOptions::default();
             self.base.bind(&mut options);
@@ -35,7 +47,21 @@ impl Overlay<'_> {
     }
 }
 
-impl BudgetedOverlay<'_> {
+impl<O> BudgetedOverlay<'_, O> {
+    fn new(overlay: O, budget: ReadBudget, tier: Tier) -> Self {
+        BudgetedOverlay { overlay, remaining: Remaining::new(budget, tier), _store: PhantomData }
+    }
+
+    /// The overlay, without the budget.
+    pub fn overlay(&self) -> &O {
+        &self.overlay
+    }
+
+    /// The same, for writes.
+    pub fn overlay_mut(&mut self) -> &mut O {
+        &mut self.overlay
+    }
+
     /// Whether something was refused. Then no answer built from this read counts.
     pub fn is_spent(&self) -> bool {
         self.remaining.is_spent()
@@ -47,27 +73,22 @@ impl BudgetedOverlay<'_> {
     }
 }
 
-impl Read for BudgetedOverlay<'_> {
+impl<'a, O: Borrow<Overlay<'a>>> Read for BudgetedOverlay<'a, O> {
     fn may_be_locked(&self, slot: u16) -> bool {
-        self.overlay.may_be_locked(slot)
+        self.overlay.borrow().may_be_locked(slot)
     }
 
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
-        self.remaining.charge_look_up(key.len())?;
-        let found = self.overlay.get_over(family, key, || {
-            if simulation::chooses(Place::Prefetch) {
-                return Err(self.remaining.miss());
-            }
-            let stored = self.overlay.base.get_with(family, key, self.overlay.cached_reads());
-            stored.map_err(|error| self.remaining.refusal(error))
-        })?;
-        self.remaining.charge(0, found.as_ref().map_or(0, |value| value.len()))?;
-        Ok(found)
+        let overlay = self.overlay.borrow();
+        let get = || overlay.base.get_with(family, key, overlay.read_options(self.remaining.tier));
+        let stored = || self.remaining.in_store(get);
+        self.remaining.look_up(key, || overlay.get_over(family, key, stored))
     }
 
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
         self.remaining.charge_seek()?;
-        Ok(self.overlay.cursor_with(family, range, direction, Caching::Only(&self.remaining)))
+        let caching = Caching::within(&self.remaining);
+        Ok(self.overlay.borrow().cursor_with(family, range, direction, caching))
     }
 
     fn charge_element(&self, bytes: usize) -> Result<()> {

@@ -42,7 +42,7 @@ impl Load {
     }
 
     /// A load from which no other follows.
-    pub(crate) fn last(work: impl FnOnce(&Engine) + Send + 'static) -> Load {
+    pub fn last(work: impl FnOnce(&Engine) + Send + 'static) -> Load {
         Load::new(|engine| {
             work(engine);
             Vec::new()

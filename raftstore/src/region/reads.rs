@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use neokv_encoding::hlc;
 use neokv_encoding::region::{Epoch, RegionState};
-use neokv_engine::{BudgetedRead, CachedRead, DryRead, Read, ReadBudget};
+use neokv_engine::{BudgetedRead, CachedRead, Read, ReadBudget, Tier};
 use tokio::time::Instant;
 
 use super::Region;
@@ -284,10 +284,10 @@ impl<M: StateMachine> Region<M> {
         &self,
         point: &ReadPoint,
         budget: ReadBudget,
-        work: impl FnOnce(DryRead<'_>, u64) -> T,
+        work: impl FnOnce(&BudgetedRead<'_>, u64) -> T,
     ) -> Result<T, ReadError> {
-        let read = DryRead::new(&self.engine, budget).for_reply();
-        let result = work(read, self.instant(point));
+        let read = self.engine.read_within(budget, Tier::Disk);
+        let result = work(&read, self.instant(point));
         self.confirm(point).map(|()| result)
     }
 

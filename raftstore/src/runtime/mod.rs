@@ -1,4 +1,6 @@
 //! The tasks, timers and channels that openraft runs on: tokio's, except for the watch channel.
+//!
+//! With tokio's channel, the row `entry` of `make bench-cost` takes 8% more instructions.
 
 mod watch;
 

@@ -33,13 +33,11 @@ pub(crate) const COMMANDS: &[Command] = commands! { Bitmap;
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, integer("offset"), integer("value")],
         events: Some(|it| it.each_changed('$', "setbit")),
-        effects: Some(Rule::Command),
-        reads: Some(|it| it.bit());
+        effects: Some(Rule::Command);
     "getbit", 3, Read(getbit, Latest), [ReadOnly Fast], "2.2.0", "O(1)",
         "Read one bit of a string; 0 if it lies beyond the end.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, integer("offset")],
-        reads: Some(|it| it.bit());
+        arguments: &[KEY, integer("offset")];
     "bitcount", -2, Read(search::bitcount, Budgeted), [ReadOnly], "2.6.0",
         "O(N) for N stored bytes in the range",
         "Return how many bits are 1 in a string or in a range of it.",
@@ -50,8 +48,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Bitmap;
         history: &[
             ("7.0.0", "The range can be given in bits."),
             ("8.0.0", "The end of the range is optional, as in Valkey."),
-        ],
-        reads: Some(|it| it.between(2, 3).or_else(|_| it.all()));
+        ];
     "bitpos", -3, Read(search::bitpos, Budgeted), [ReadOnly], "2.8.7",
         "O(N) for N stored bytes in the range",
         "Return the offset of the first 0 or 1 in a string or in a range of it.",
@@ -100,8 +97,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Bitmap;
         key_flags: Some(|args| {
             if only_reads(args) { &[Ro, Access] } else { &[Rw, Access, Update] }
         }),
-        effects: Some(Rule::Command),
-        reads: Some(|it| it.bit_fields());
+        effects: Some(Rule::Command);
     "bitfield_ro", -2, Read(field::bitfield_ro, Budgeted), [ReadOnly Fast], "6.0.0",
         "O(1) per operation",
         "Read integers of any width at bit offsets of a string.",
@@ -110,8 +106,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Bitmap;
             KEY,
             block("encoding_offset", &[string("encoding"), integer("offset")])
                 .after("GET").optional().multiple().multiple_token()
-        ],
-        reads: Some(|it| it.bit_fields());
+        ];
 };
 
 /// Checks that a bit offset is a number, and lies within the longest string.

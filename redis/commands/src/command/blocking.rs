@@ -38,8 +38,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
         blocks: waits(KeyType::List, last_timeout, Some(undo::blpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        events: Some(|it| it.each_changed('l', "lpop")),
-        reads: Some(|it| it.head());
+        events: Some(|it| it.each_changed('l', "lpop"));
     "brpop", -3, Write(brpop), [Write Blocking], "2.0.0", "O(N) for N keys given",
         "Pop the tail of the first non-empty list, waiting up to the timeout for one.",
         keys: &[but_last(&[Rw, Access, Delete])],
@@ -47,8 +46,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
         blocks: waits(KeyType::List, last_timeout, Some(undo::brpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        events: Some(|it| it.each_changed('l', "rpop")),
-        reads: Some(|it| it.tail());
+        events: Some(|it| it.each_changed('l', "rpop"));
     "blmove", 6, Write(blmove), [Write DenyOom Blocking], "6.2.0", "O(1)",
         "Like LMOVE, but wait up to the timeout for the source to have an element.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
@@ -58,8 +56,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
             key("source", 0), key("destination", 1),
             one_of("wherefrom", SIDES), one_of("whereto", SIDES), TIMEOUT
         ],
-        events: Some(ends::move_events),
-        reads: Some(|it| it.chosen_end());
+        events: Some(ends::move_events);
     "brpoplpush", 4, Write(brpoplpush), [Write DenyOom Blocking], "2.2.0", "O(1)",
         "Like RPOPLPUSH, but wait up to the timeout for the source to have an element.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
@@ -68,8 +65,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
         arguments: &[key("source", 0), key("destination", 1), TIMEOUT],
         history: FRACTIONS,
         deprecated: Some(("6.2.0", "`BLMOVE source destination RIGHT LEFT timeout`")),
-        events: Some(ends::move_events),
-        reads: Some(|it| it.tail());
+        events: Some(ends::move_events);
     "blmpop", -5, Write(blmpop), [Write Blocking], "7.0.0",
         "O(N+M) for N keys given and M elements popped",
         "Like LMPOP, but wait up to the timeout for one of the lists to have an element.",
@@ -80,8 +76,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
             TIMEOUT, integer("numkeys"), KEYS, one_of("where", SIDES),
             integer("count").after("COUNT").optional()
         ],
-        events: Some(|it| ends::pop_first_events(it, 2)),
-        reads: Some(|it| it.chosen_end());
+        events: Some(|it| ends::pop_first_events(it, 2));
     "bzpopmin", -3, Write(bzpopmin), [Write Blocking Fast], "5.0.0", SORTED_POP_COST,
         "Pop the lowest member of the first non-empty sorted set, waiting up to the timeout.",
         keys: &[but_last(&[Rw, Access, Delete])],
@@ -90,8 +85,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
         blocks: waits(KeyType::Zset, last_timeout, Some(undo::bzpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        events: Some(|it| it.each_changed('z', "zpopmin")),
-        reads: Some(|it| it.head());
+        events: Some(|it| it.each_changed('z', "zpopmin"));
     "bzpopmax", -3, Write(bzpopmax), [Write Blocking Fast], "5.0.0", SORTED_POP_COST,
         "Pop the highest member of the first non-empty sorted set, waiting up to the timeout.",
         keys: &[but_last(&[Rw, Access, Delete])],
@@ -100,8 +94,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
         blocks: waits(KeyType::Zset, last_timeout, Some(undo::bzpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        events: Some(|it| it.each_changed('z', "zpopmax")),
-        reads: Some(|it| it.tail());
+        events: Some(|it| it.each_changed('z', "zpopmax"));
     "bzmpop", -5, Write(bzmpop), [Write Blocking], "7.0.0", MULTI_POP_COST,
         "Like ZMPOP, but wait up to the timeout for one of the sorted sets to have a member.",
         keys: &[counted_at(2, &[Rw, Access, Delete])],
@@ -112,8 +105,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
             TIMEOUT, integer("numkeys"), KEYS, one_of("where", ENDS),
             integer("count").after("COUNT").optional()
         ],
-        events: Some(|it| remove::pop_first_events(it, 2)),
-        reads: Some(|it| it.chosen_end());
+        events: Some(|it| remove::pop_first_events(it, 2));
 };
 
 const fn waits(

@@ -89,31 +89,26 @@ pub(crate) const COMMANDS: &[Command] = commands! { Geo;
             block("longitude_latitude_member", &[LONGITUDE, LATITUDE, MEMBER]).multiple()
         ],
         history: &[("6.2.0", "Takes a condition (`NX`, `XX`), and `CH` to count changes.")],
-        events: Some(|it| it.each_changed('z', "zadd")),
-        reads: Some(|it| it.named(2, 1));
+        events: Some(|it| it.each_changed('z', "zadd"));
     "geopos", -2, Read(members::geopos, Budgeted), [ReadOnly], "3.2.0", "O(N) for N members given",
         "Look up the coordinates of members, with nil for each missing one.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, MEMBER.multiple()],
-        reads: Some(|it| it.named(2, 1));
+        arguments: &[KEY, MEMBER.multiple()];
     "geodist", -4, Read(members::geodist, Budgeted), [ReadOnly], "3.2.0",
         "O(log(N)) for a sorted set of N members",
         "Measure the great-circle distance between two members; nil if either is missing.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, string("member1"), string("member2"), UNIT.optional()],
-        reads: Some(|it| it.named(2, 1));
+        arguments: &[KEY, string("member1"), string("member2"), UNIT.optional()];
     "geohash", -2, Read(members::geohash, Budgeted), [ReadOnly], "3.2.0",
         "O(log(N)) per member looked up in a sorted set of N members",
         "Spell the places of members as 11-character geohashes, with nil for each missing one.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, MEMBER.multiple()],
-        reads: Some(|it| it.named(2, 1));
+        arguments: &[KEY, MEMBER.multiple()];
     "geosearch", -7, Read(search::geosearch, Budgeted), [ReadOnly], "6.2.0", SEARCH_COST,
         "Find the members within a polygon, or a circle or box around a point or a member.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, FROM, BY, ORDER, COUNT, WITHCOORD, WITHDIST, WITHHASH],
-        history: &[UNITS_IN_ANY_CASE, TAKES_POLYGON],
-        reads: Some(|it| it.any());
+        history: &[UNITS_IN_ANY_CASE, TAKES_POLYGON];
     "geosearchstore", -8, Write(search::geosearchstore), [Write DenyOom], "6.2.0", SEARCH_COST,
         "Store the result of GEOSEARCH in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), at(2, &[Ro, Access])],
@@ -122,8 +117,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Geo;
             token("STOREDIST").optional()
         ],
         history: &[UNITS_IN_ANY_CASE, TAKES_POLYGON],
-        events: Some(|it| it.each_stored('z', "geosearchstore")),
-        reads: Some(|it| it.any());
+        events: Some(|it| it.each_stored('z', "geosearchstore"));
     "georadius", -6, Write(search::georadius), [Write DenyOom], "3.2.0", SEARCH_COST,
         "Find the members within a radius of a point, and return or store them.",
         keys: &[
@@ -137,8 +131,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Geo;
         ],
         history: &[TAKES_ANY, UNITS_IN_ANY_CASE],
         deprecated: Some(("6.2.0", "`GEOSEARCH key FROMLONLAT … BYRADIUS …`, or `GEOSEARCHSTORE`")),
-        events: Some(|it| it.each_stored('z', "georadiusstore")),
-        reads: Some(|it| it.any());
+        events: Some(|it| it.each_stored('z', "georadiusstore"));
     "georadiusbymember", -5, Write(search::georadiusbymember), [Write DenyOom], "3.2.0",
         SEARCH_COST,
         "Find the members within a radius of a member, and return or store them.",
@@ -152,8 +145,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Geo;
         ],
         history: &[UNITS_IN_ANY_CASE],
         deprecated: Some(("6.2.0", "`GEOSEARCH key FROMMEMBER … BYRADIUS …`, or `GEOSEARCHSTORE`")),
-        events: Some(|it| it.each_stored('z', "georadiusstore")),
-        reads: Some(|it| it.any());
+        events: Some(|it| it.each_stored('z', "georadiusstore"));
     "georadius_ro", -6, Read(search::georadius_ro, Budgeted), [ReadOnly], "3.2.10", SEARCH_COST,
         "Find the members within a radius of a point, without the options that store.",
         keys: &[one(&[Ro, Access])],
@@ -162,13 +154,11 @@ pub(crate) const COMMANDS: &[Command] = commands! { Geo;
             ORDER
         ],
         history: &[TAKES_ANY],
-        deprecated: Some(("6.2.0", "`GEOSEARCH key FROMLONLAT … BYRADIUS …`")),
-        reads: Some(|it| it.any());
+        deprecated: Some(("6.2.0", "`GEOSEARCH key FROMLONLAT … BYRADIUS …`"));
     "georadiusbymember_ro", -5, Read(search::georadiusbymember_ro, Budgeted), [ReadOnly], "3.2.10",
         SEARCH_COST,
         "Find the members within a radius of a member, without the options that store.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, MEMBER, RADIUS, UNIT, WITHCOORD, WITHDIST, WITHHASH, COUNT, ORDER],
-        deprecated: Some(("6.2.0", "`GEOSEARCH key FROMMEMBER … BYRADIUS …`")),
-        reads: Some(|it| it.any());
+        deprecated: Some(("6.2.0", "`GEOSEARCH key FROMMEMBER … BYRADIUS …`"));
 };

@@ -38,60 +38,50 @@ pub(crate) const COMMANDS: &[Command] = commands! { Hash;
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, block("field_value", &[string("field"), string("value")]).multiple()],
         history: &[("4.0.0", "Accepts multiple field-value pairs.")],
-        events: Some(|it| written_events(it, "hset")),
-        reads: Some(|it| it.named(2, 2));
+        events: Some(|it| written_events(it, "hset"));
     "hmset", -4, Write(hmset), [Write DenyOom Fast], "2.0.0", "O(N) for N fields",
         "Write field-value pairs to a hash and reply with OK.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, block("field_value", &[string("field"), string("value")]).multiple()],
         deprecated: Some(("4.0.0", "`HSET`")),
-        events: Some(|it| written_events(it, "hset")),
-        reads: Some(|it| it.named(2, 2));
+        events: Some(|it| written_events(it, "hset"));
     "hsetnx", 4, Write(hsetnx), [Write DenyOom Fast], "2.0.0", "O(1)",
         "Write a hash field unless it already exists.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("field"), string("value")],
-        events: Some(|it| if *it.reply == Reply::Integer(1) { written_events(it, "hset") }),
-        reads: Some(|it| it.named(2, 2));
+        events: Some(|it| if *it.reply == Reply::Integer(1) { written_events(it, "hset") });
     "hincrby", 4, Write(hincrby), [Write DenyOom Fast], "2.0.0", "O(1)",
         "Add a signed integer to a hash field; a missing field counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, string("field"), integer("increment")],
-        events: Some(|it| written_events(it, "hincrby")),
-        reads: Some(|it| it.named(2, 2));
+        events: Some(|it| written_events(it, "hincrby"));
     "hincrbyfloat", 4, Write(hincrbyfloat), [Write DenyOom Fast], "2.6.0", "O(1)",
         "Add a decimal number to a hash field; a missing field counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, string("field"), double("increment")],
-        events: Some(|it| written_events(it, "hincrbyfloat")),
-        reads: Some(|it| it.named(2, 2));
+        events: Some(|it| written_events(it, "hincrbyfloat"));
     "hdel", -3, Write(hdel), [Write Fast], "2.0.0", "O(N) for N fields given",
         "Delete the given fields from a hash; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("field").multiple()],
         history: &[("2.4.0", "Accepts multiple fields.")],
-        events: Some(|it| it.if_counted('h', "hdel")),
-        reads: Some(|it| it.named(2, 1));
-    "hget", 3, Read(hget, Snapshot), [ReadOnly Fast], "2.0.0", "O(1)",
+        events: Some(|it| it.if_counted('h', "hdel"));
+    "hget", 3, Read(hget, Budgeted), [ReadOnly Fast], "2.0.0", "O(1)",
         "Look up one field in a hash; nil if it is missing.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, string("field")],
-        reads: Some(|it| it.named(2, 1));
+        arguments: &[KEY, string("field")];
     "hmget", -3, Read(hmget, Budgeted), [ReadOnly Fast], "2.0.0", "O(N) for N fields given",
         "Look up several fields in a hash, with nil for each missing one.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, string("field").multiple()],
-        reads: Some(|it| it.named(2, 1));
-    "hexists", 3, Read(hexists, Snapshot), [ReadOnly Fast], "2.0.0", "O(1)",
+        arguments: &[KEY, string("field").multiple()];
+    "hexists", 3, Read(hexists, Budgeted), [ReadOnly Fast], "2.0.0", "O(1)",
         "Check whether a field exists in a hash: 1 if it does, 0 if not.",
         keys: &[one(&[Ro])],
-        arguments: &[KEY, string("field")],
-        reads: Some(|it| it.named(2, 1));
-    "hstrlen", 3, Read(hstrlen, Snapshot), [ReadOnly Fast], "3.2.0", "O(1)",
+        arguments: &[KEY, string("field")];
+    "hstrlen", 3, Read(hstrlen, Budgeted), [ReadOnly Fast], "3.2.0", "O(1)",
         "Return the length in bytes of a hash field's value; 0 if it is missing.",
         keys: &[one(&[Ro])],
-        arguments: &[KEY, string("field")],
-        reads: Some(|it| it.named(2, 1));
+        arguments: &[KEY, string("field")];
     "hlen", 2, Read(hlen, Latest), [ReadOnly Fast], "2.0.0",
         "O(1), plus O(N) for N expired fields that are not yet purged",
         "Report how many fields a hash holds.",

@@ -39,58 +39,49 @@ pub(super) const COMMANDS: &[Command] = commands! { Hash;
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("seconds"), CONDITION, FIELDS],
         roles: &[MayGrow],
-        events: Some(|it| changed_events(it, "hexpire")),
-        reads: Some(|it| it.fields(1));
+        events: Some(|it| changed_events(it, "hexpire"));
     "hpexpire", -6, Write(|tx, args| expire(tx, args, Milliseconds, "hpexpire")), [Write Fast],
         "7.4.0", COST, "Make hash fields expire after a number of milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("milliseconds"), CONDITION, FIELDS],
         roles: &[MayGrow],
-        events: Some(|it| changed_events(it, "hexpire")),
-        reads: Some(|it| it.fields(1));
+        events: Some(|it| changed_events(it, "hexpire"));
     "hexpireat", -6, Write(|tx, args| expire(tx, args, AtSeconds, "hexpireat")), [Write Fast],
         "7.4.0", COST, "Make hash fields expire at a Unix time in seconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-seconds"), CONDITION, FIELDS],
         roles: &[MayGrow],
-        events: Some(|it| changed_events(it, "hexpire")),
-        reads: Some(|it| it.fields(1));
+        events: Some(|it| changed_events(it, "hexpire"));
     "hpexpireat", -6, Write(|tx, args| expire(tx, args, AtMilliseconds, "hpexpireat")),
         [Write Fast], "7.4.0", COST, "Make hash fields expire at a Unix time in milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-milliseconds"), CONDITION, FIELDS],
         roles: &[MayGrow],
-        events: Some(|it| changed_events(it, "hexpire")),
-        reads: Some(|it| it.fields(1));
+        events: Some(|it| changed_events(it, "hexpire"));
     "hpersist", -5, Write(hpersist), [Write Fast], "7.4.0", COST,
         "Remove the expiry of hash fields.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, FIELDS],
         roles: &[MayGrow],
-        events: Some(|it| it.each_changed('h', "hpersist")),
-        reads: Some(|it| it.fields(1));
+        events: Some(|it| it.each_changed('h', "hpersist"));
     "httl", -5, Read(|view, args| time(view, args, Seconds), Budgeted), [ReadOnly Fast], "7.4.0",
         COST, "Report the seconds until hash fields expire; -1 without expiry, -2 if missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, FIELDS],
-        tips: &["nondeterministic_output"],
-        reads: Some(|it| it.fields(1));
+        tips: &["nondeterministic_output"];
     "hpttl", -5, Read(|view, args| time(view, args, Milliseconds), Budgeted), [ReadOnly Fast],
         "7.4.0", COST, "Like HTTL, in milliseconds.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, FIELDS],
-        tips: &["nondeterministic_output"],
-        reads: Some(|it| it.fields(1));
+        tips: &["nondeterministic_output"];
     "hexpiretime", -5, Read(|view, args| time(view, args, AtSeconds), Budgeted), [ReadOnly Fast],
         "7.4.0", COST, "Report the Unix time in seconds at which hash fields expire.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, FIELDS],
-        reads: Some(|it| it.fields(1));
+        arguments: &[KEY, FIELDS];
     "hpexpiretime", -5, Read(|view, args| time(view, args, AtMilliseconds), Budgeted),
         [ReadOnly Fast], "7.4.0", COST, "Like HEXPIRETIME, in milliseconds.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, FIELDS],
-        reads: Some(|it| it.fields(1));
+        arguments: &[KEY, FIELDS];
     "hgetex", -5, Write(hgetex), [Write Fast], "8.0.0", COST,
         "Read hash fields, and optionally set or remove their expiry.",
         keys: &[one(&[Rw, Access, Update])],
@@ -99,8 +90,7 @@ pub(super) const COMMANDS: &[Command] = commands! { Hash;
             KEY, one_of("expiration", &[EX, PX, EXAT, PXAT, token("PERSIST")]).optional(), FIELDS
         ],
         roles: &[MayGrow],
-        events: Some(hgetex_events),
-        reads: Some(|it| it.fields(1));
+        events: Some(hgetex_events);
     "hsetex", -6, Write(hsetex), [Write DenyOom Fast], "8.0.0", COST,
         "Write hash fields together with their expiry; all or none of them.",
         keys: &[one(&[Rw, Insert])],
@@ -114,15 +104,13 @@ pub(super) const COMMANDS: &[Command] = commands! { Hash;
                 block("data", &[string("field"), string("value")]).multiple(),
             ]).after("FIELDS"),
         ],
-        events: Some(hsetex_events),
-        reads: Some(|it| it.fields(2));
+        events: Some(hsetex_events);
     "hgetdel", -5, Write(hgetdel), [Write Fast], "8.0.0", COST,
         "Read hash fields and delete them.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, FIELDS],
-        events: Some(|it| it.each_changed('h', "hdel")),
-        reads: Some(|it| it.fields(1));
+        events: Some(|it| it.each_changed('h', "hdel"));
 };
 
 /// Replies with what `change` makes of each field that exists, given its expiry, and with `missing`

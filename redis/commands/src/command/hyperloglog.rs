@@ -36,8 +36,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { HyperLogLog;
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").optional().multiple()],
         events: Some(|it| it.if_counted('$', "pfadd")),
-        effects: Some(Rule::Command),
-        reads: Some(|it| it.all());
+        effects: Some(Rule::Command);
     "pfcount", -2, Read(pfcount, Budgeted), [ReadOnly], "2.8.9", "O(1) per key",
         "Estimate how many distinct elements one or more HyperLogLogs have recorded together.",
         keys: &[all(&[Rw, Access]).note("Declared `RW` for compatibility; it never writes.")],

@@ -63,24 +63,21 @@ pub(super) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
         ],
         categories: CATEGORY,
         is_leader_only: Some(|_| true),
-        events: Some(|it| it.each_changed('d', "json.set")),
-        reads: Some(|it| it.all());
+        events: Some(|it| it.each_changed('d', "json.set"));
     "json.mset", -4, Write(write::mset), [Write DenyOom], "8.0.0", COST,
         "Write values at paths of several documents atomically.",
         keys: &[KeySpec { find: FindKeys::ToLast { step: 3 }, ..one(&[Rw, Update]) }],
         arguments: &[block("triple", &[KEY, PATH, VALUE]).multiple()],
         categories: CATEGORY,
         is_leader_only: Some(|_| true),
-        events: Some(|it| it.each_changed('d', "json.mset")),
-        reads: Some(|it| it.all());
+        events: Some(|it| it.each_changed('d', "json.mset"));
     "json.merge", 4, Write(write::merge), [Write DenyOom], "8.0.0", COST,
         "Apply a merge patch (RFC 7396) to each match of a path.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, PATH, VALUE],
         categories: CATEGORY,
         is_leader_only: Some(|_| true),
-        events: Some(|it| it.each_changed('d', "json.merge")),
-        reads: Some(|it| it.all());
+        events: Some(|it| it.each_changed('d', "json.merge"));
     "json.del", -2, Write(write::del), [Write], "8.0.0", COST,
         "Remove the matches of a path, and count them.",
         keys: &[one(&[Rw, Delete])],
@@ -88,8 +85,7 @@ pub(super) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
         categories: CATEGORY,
         roles: &[MayGrow],
         is_leader_only: Some(|_| true),
-        events: Some(|it| it.each_changed('d', "json.del")),
-        reads: Some(|it| it.all());
+        events: Some(|it| it.each_changed('d', "json.del"));
     "json.forget", -2, Write(write::del), [Write], "8.0.0", COST,
         "Do the same as JSON.DEL.",
         keys: &[one(&[Rw, Delete])],
@@ -97,8 +93,7 @@ pub(super) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
         categories: CATEGORY,
         roles: &[MayGrow],
         is_leader_only: Some(|_| true),
-        events: Some(|it| it.each_changed('d', "json.del")),
-        reads: Some(|it| it.all());
+        events: Some(|it| it.each_changed('d', "json.del"));
     "json.clear", -2, Write(write::clear), [Write], "8.0.0", COST,
         "Empty the arrays and objects that a path matches, and make its numbers 0.",
         keys: &[one(&[Rw, Update])],
@@ -106,8 +101,7 @@ pub(super) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
         categories: CATEGORY,
         roles: &[MayGrow],
         is_leader_only: Some(|_| true),
-        events: Some(|it| it.each_changed('d', "json.clear")),
-        reads: Some(|it| it.all());
+        events: Some(|it| it.each_changed('d', "json.clear"));
     "json.numincrby", 4, Write(scalars::numincrby), [Write DenyOom], "8.0.0", COST,
         "Add to each number that a path matches.",
         keys: &[one(&[Rw, Access, Update])],
@@ -132,8 +126,7 @@ pub(super) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
         arguments: &[KEY, PATH.optional(), VALUE],
         categories: CATEGORY,
         is_leader_only: Some(|_| true),
-        events: Some(|it| it.each_changed('d', "json.strappend")),
-        reads: Some(|it| it.all());
+        events: Some(|it| it.each_changed('d', "json.strappend"));
     "json.toggle", -2, Write(scalars::toggle), [Write DenyOom], "8.0.0", COST,
         "Negate each boolean that a path matches.",
         keys: &[one(&[Rw, Access, Update])],
@@ -148,16 +141,14 @@ pub(super) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
         arguments: &[KEY, PATH, VALUE.multiple()],
         categories: CATEGORY,
         is_leader_only: Some(|_| true),
-        events: Some(|it| it.each_changed('d', "json.arrappend")),
-        reads: Some(|it| it.all());
+        events: Some(|it| it.each_changed('d', "json.arrappend"));
     "json.arrinsert", -5, Write(arrays::arrinsert), [Write DenyOom], "8.0.0", COST,
         "Add values before an index of each array that a path matches.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, PATH, integer("index"), VALUE.multiple()],
         categories: CATEGORY,
         is_leader_only: Some(|_| true),
-        events: Some(|it| it.each_changed('d', "json.arrinsert")),
-        reads: Some(|it| it.all());
+        events: Some(|it| it.each_changed('d', "json.arrinsert"));
     "json.arrpop", -2, Write(arrays::arrpop), [Write], "8.0.0", COST,
         "Take one element, by default the last, from each array that a path matches.",
         keys: &[one(&[Rw, Access, Delete])],
@@ -174,8 +165,7 @@ pub(super) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
         categories: CATEGORY,
         roles: &[MayGrow],
         is_leader_only: Some(|_| true),
-        events: Some(|it| it.each_changed('d', "json.arrtrim")),
-        reads: Some(|it| it.all());
+        events: Some(|it| it.each_changed('d', "json.arrtrim"));
     "json.get", -2, Read(get::get, Budgeted), [ReadOnly], "8.0.0", COST,
         "Read a document, or the matches of paths, as JSON text.",
         keys: &[one(&[Ro, Access])],

@@ -98,16 +98,14 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("6.2.0")],
         history: &[("6.2.0", "Takes a `count`.")],
-        events: Some(|it| it.each_changed('l', "lpop")),
-        reads: Some(|it| it.head());
+        events: Some(|it| it.each_changed('l', "lpop"));
     "rpop", -2, Write(ends::rpop), [Write Fast], "1.0.0", "O(N) for N elements popped",
         "Pop one element, or up to count elements, from the tail of a list.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("6.2.0")],
         history: &[("6.2.0", "Takes a `count`.")],
-        events: Some(|it| it.each_changed('l', "rpop")),
-        reads: Some(|it| it.tail());
+        events: Some(|it| it.each_changed('l', "rpop"));
     "lmove", 5, Write(ends::lmove), [Write DenyOom], "6.2.0", "O(1)",
         "Atomically move an element from either end of one list to either end of another.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
@@ -117,16 +115,14 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
             one_of("wherefrom", SIDES),
             one_of("whereto", SIDES)
         ],
-        events: Some(ends::move_events),
-        reads: Some(|it| it.chosen_end());
+        events: Some(ends::move_events);
     "rpoplpush", 3, Write(ends::rpoplpush), [Write DenyOom], "1.2.0", "O(1)",
         "Atomically move the source list's last element to the head of the destination.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         answers: Stored,
         arguments: &[key("source", 0), key("destination", 1)],
         deprecated: Some(("6.2.0", "`LMOVE source destination RIGHT LEFT`")),
-        events: Some(ends::move_events),
-        reads: Some(|it| it.tail());
+        events: Some(ends::move_events);
     "lmpop", -4, Write(ends::lmpop), [Write], "7.0.0",
         "O(N+M) for N keys given and M elements popped",
         "Pop from the head or tail of the first non-empty list among the given keys.",
@@ -137,23 +133,20 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
             one_of("where", SIDES),
             integer("count").after("COUNT").optional()
         ],
-        events: Some(|it| ends::pop_first_events(it, 1)),
-        reads: Some(|it| it.chosen_end());
+        events: Some(|it| ends::pop_first_events(it, 1));
     "llen", 2, Read(read::llen, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Report how many elements a list holds.",
         keys: &[one(&[Ro])],
         arguments: &[KEY];
-    "lindex", 3, Read(read::lindex, Snapshot), [ReadOnly], "1.0.0", "O(1)",
+    "lindex", 3, Read(read::lindex, Budgeted), [ReadOnly], "1.0.0", "O(1)",
         "Read the list element at an index; negative indexes count from the tail.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, integer("index")],
-        reads: Some(|it| it.between(2, 2));
+        arguments: &[KEY, integer("index")];
     "lrange", 4, Read(read::lrange, Budgeted), [ReadOnly], "1.0.0",
         "O(N) for N elements in the reply",
         "Read the list elements from index start to stop, inclusive.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, integer("start"), integer("stop")],
-        reads: Some(|it| it.between(2, 3));
+        arguments: &[KEY, integer("start"), integer("stop")];
     "lpos", -3, Read(read::lpos, Budgeted), [ReadOnly], "6.0.6",
         "O(N) for N elements compared, up to MAXLEN",
         "Search a list for a value and return the indexes where it occurs.",
@@ -162,8 +155,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
             KEY, string("element"), integer("rank").after("RANK").optional(),
             integer("num-matches").after("COUNT").optional(),
             integer("len").after("MAXLEN").optional()
-        ],
-        reads: Some(|it| it.up_to(2, 1));
+        ];
     "lset", 4, Write(edit::lset), [Write DenyOom], "1.0.0", "O(1)",
         "Overwrite the list element at an existing index.",
         keys: &[one(&[Rw, Update])],
@@ -178,8 +170,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
             string("element")
         ],
         events: Some(|it| it.if_counted('l', "linsert")),
-        effects: Some(Rule::Command),
-        reads: Some(|it| it.up_to(3, 1));
+        effects: Some(Rule::Command);
     "lrem", 4, Write(edit::lrem), [Write], "1.0.0",
         "O(N+M) for a list of N elements, M of which are removed",
         "Remove occurrences of a value from a list; count sets the limit and direction.",
@@ -187,13 +178,11 @@ pub(crate) const COMMANDS: &[Command] = commands! { List;
         arguments: &[KEY, integer("count"), string("element")],
         roles: &[MayGrow],
         events: Some(|it| it.if_counted('l', "lrem")),
-        effects: Some(Rule::Command),
-        reads: Some(|it| it.up_to(3, crate::number::integer(it.word(2)?)?));
+        effects: Some(Rule::Command);
     "ltrim", 4, Write(edit::ltrim), [Write], "1.0.0", "O(N) for N elements removed",
         "Keep only the list elements from index start to stop, inclusive.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("start"), integer("stop")],
         events: Some(|it| it.when(it.existed(), 'l', "ltrim")),
-        effects: Some(Rule::Command),
-        reads: Some(|it| it.survivors());
+        effects: Some(Rule::Command);
 };

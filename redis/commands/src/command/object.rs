@@ -36,8 +36,7 @@ const OBJECT: &[Command] = commands! { Generic;
         keys: &[at(2, &[Ro])],
         arguments: &[KEY],
         tips: VARIES,
-        help: &["ENCODING <key>", "    Name the encoding that Redis would choose for the value."],
-        reads: Some(|it| it.any());
+        help: &["ENCODING <key>", "    Name the encoding that Redis would choose for the value."];
     "object|freq", 3, Read(freq, Latest), [ReadOnly], "4.0.0", "O(1)",
         "Fail for a key that exists: accesses are not counted.",
         keys: &[at(2, &[Ro])],
@@ -69,8 +68,7 @@ const MEMORY: &[Command] = commands! { Server;
         help: &[
             "USAGE <key> [SAMPLES <count>]",
             "    Estimate the stored bytes of a key from <count> rows: 5 by default, all if 0.",
-        ],
-        reads: Some(|it| it.any());
+        ];
     "memory|doctor", 2, Handler::Session(|_, _| Err(CommandError::custom(NO_SERVER))), [], "4.0.0",
         "O(1)",
         "Describe this node's use of memory in words, with advice on any problem.",

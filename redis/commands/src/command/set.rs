@@ -40,15 +40,13 @@ pub(crate) const COMMANDS: &[Command] = commands! { Set;
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("member").multiple()],
         history: &[("2.4.0", "Accepts multiple members.")],
-        events: Some(|it| it.if_counted('s', "sadd")),
-        reads: Some(|it| it.named(2, 1));
+        events: Some(|it| it.if_counted('s', "sadd"));
     "srem", -3, Write(srem), [Write Fast], "1.0.0", "O(N) for N members given",
         "Delete the given members from a set; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("member").multiple()],
         history: &[("2.4.0", "Accepts multiple members.")],
-        events: Some(|it| it.if_counted('s', "srem")),
-        reads: Some(|it| it.named(2, 1));
+        events: Some(|it| it.if_counted('s', "srem"));
     "spop", -2, Write(spop), [Write Fast], "1.0.0",
         "O(log N) per member returned from a set of N members",
         "Pop one random member, or up to count members, from a set.",
@@ -57,26 +55,22 @@ pub(crate) const COMMANDS: &[Command] = commands! { Set;
         arguments: &[KEY, integer("count").optional().since("3.2.0")],
         history: &[("3.2.0", "Takes a `count`.")],
         tips: &["nondeterministic_output"],
-        events: Some(|it| it.each_changed('s', "spop")),
-        reads: Some(|it| it.any());
+        events: Some(|it| it.each_changed('s', "spop"));
     "smove", 4, Write(smove), [Write Fast], "1.0.0", "O(1)",
         "Atomically move a member between two sets.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         arguments: &[key("source", 0), key("destination", 1), string("member")],
         roles: &[MayGrow],
-        events: Some(smove_events),
-        reads: Some(|it| it.named(3, 1));
-    "sismember", 3, Read(sismember, Snapshot), [ReadOnly Fast], "1.0.0", "O(1)",
+        events: Some(smove_events);
+    "sismember", 3, Read(sismember, Budgeted), [ReadOnly Fast], "1.0.0", "O(1)",
         "Check whether a value is a member of a set: 1 if it is, 0 if not.",
         keys: &[one(&[Ro])],
-        arguments: &[KEY, string("member")],
-        reads: Some(|it| it.named(2, 1));
+        arguments: &[KEY, string("member")];
     "smismember", -3, Read(smismember, Budgeted), [ReadOnly Fast], "6.2.0",
         "O(N) for N members given",
         "Check whether each value is a member of a set; returns 1 or 0 for each.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, string("member").multiple()],
-        reads: Some(|it| it.named(2, 1));
+        arguments: &[KEY, string("member").multiple()];
     "scard", 2, Read(scard, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Report how many members a set holds.",
         keys: &[one(&[Ro])],

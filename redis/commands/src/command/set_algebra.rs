@@ -44,8 +44,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Set;
         "List the members common to all the given sets.",
         keys: &[all(&[Ro, Access])],
         arguments: &[KEYS],
-        tips: &["nondeterministic_output_order"],
-        reads: Some(|it| it.intersection());
+        tips: &["nondeterministic_output_order"];
     "sunion", -2, Read(sunion, Budgeted), [ReadOnly], "1.0.0",
         "O(N) for N members across all input sets",
         "List the distinct members found in any of the given sets.",
@@ -57,23 +56,20 @@ pub(crate) const COMMANDS: &[Command] = commands! { Set;
         "List the members of the first set that are in none of the other sets.",
         keys: &[all(&[Ro, Access])],
         arguments: &[KEYS],
-        tips: &["nondeterministic_output_order"],
-        reads: Some(|it| it.difference());
+        tips: &["nondeterministic_output_order"];
     "sintercard", -3, Read(sintercard, Budgeted), [ReadOnly], "7.0.0",
         "O(N*M) at most, for M sets of which the smallest has N members",
         "Count the members common to all the given sets, stopping at LIMIT.",
         keys: &[counted(&[Ro, Access])],
         arguments: &[
             integer("numkeys"), key("key", 0).multiple(), integer("limit").after("LIMIT").optional()
-        ],
-        reads: Some(|it| it.intersection());
+        ];
     "sinterstore", -3, Write(sinterstore), [Write DenyOom], "1.0.0",
         "O(N*M) at most, for M sets of which the smallest has N members",
         "Store the result of SINTER in the destination key; returns its size.",
         keys: &[one(&[Rw, Update]), from(2, &[Ro, Access])],
         arguments: &[key("destination", 0), key("key", 1).multiple()],
-        events: Some(|it| it.each_stored('s', "sinterstore")),
-        reads: Some(|it| it.intersection());
+        events: Some(|it| it.each_stored('s', "sinterstore"));
     "sunionstore", -3, Write(sunionstore), [Write DenyOom], "1.0.0",
         "O(N) for N members across all input sets",
         "Store the result of SUNION in the destination key; returns its size.",
@@ -85,8 +81,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Set;
         "Store the result of SDIFF in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), from(2, &[Ro, Access])],
         arguments: &[key("destination", 0), key("key", 1).multiple()],
-        events: Some(|it| it.each_stored('s', "sdiffstore")),
-        reads: Some(|it| it.difference());
+        events: Some(|it| it.each_stored('s', "sdiffstore"));
 };
 
 /// Members per page where the whole result need not be in memory at once.

@@ -30,11 +30,9 @@ mod parse;
 mod pending;
 mod policy;
 mod read;
-mod reads;
 mod write;
 
 use neokv_encoding::level;
-use neokv_engine::Direction;
 use neokv_resp::Reply;
 
 pub use self::read::single_xread;
@@ -81,8 +79,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Stream;
             ("8.2.0", "Accepts `KEEPREF`, `DELREF` and `ACKED`."),
         ],
         tips: &["nondeterministic_output"],
-        events: Some(write::xadd_events),
-        reads: Some(reads::trimmed);
+        events: Some(write::xadd_events);
     "xtrim", -4, Write(write::xtrim), [Write], "5.0.0", "O(N) for N entries trimmed",
         "Remove a stream's oldest entries, down to a length or up to an id.",
         keys: &[one(&[Rw, Delete])],
@@ -92,28 +89,24 @@ pub(crate) const COMMANDS: &[Command] = commands! { Stream;
             ("8.2.0", "Accepts `KEEPREF`, `DELREF` and `ACKED`."),
         ],
         tips: &["nondeterministic_output"],
-        events: Some(|it| it.if_counted('t', "xtrim")),
-        reads: Some(reads::trimmed);
+        events: Some(|it| it.if_counted('t', "xtrim"));
     "xdel", -3, Write(delete::xdel), [Write Fast], "5.0.0", "O(1) per id",
         "Delete stream entries by id; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("id").multiple()],
-        events: Some(|it| it.if_counted('t', "xdel")),
-        reads: Some(reads::named);
+        events: Some(|it| it.if_counted('t', "xdel"));
     "xdelex", -5, Write(delete::xdelex), [Write Fast], "8.2.0", "O(1) per id and group",
         "Delete stream entries by id, with a policy for the groups that still need them.",
         level: level::REDIS_8,
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, POLICY, IDS],
-        events: Some(|it| it.when(it.has_shrunk(), 't', "xdel")),
-        reads: Some(reads::named);
+        events: Some(|it| it.when(it.has_shrunk(), 't', "xdel"));
     "xackdel", -6, Write(delete::xackdel), [Write Fast], "8.2.0", "O(1) per id and group",
         "Acknowledge a group's pending entries, and delete them as XDELEX does.",
         level: level::REDIS_8,
         keys: &[one(&[Rw, Update, Delete])],
         arguments: &[KEY, string("group"), POLICY, IDS],
-        events: Some(|it| it.when(it.has_shrunk(), 't', "xdel")),
-        reads: Some(|it| reads::named(it).and(reads::named_pending(it)));
+        events: Some(|it| it.when(it.has_shrunk(), 't', "xdel"));
     "xsetid", -3, Write(write::xsetid), [Write DenyOom Fast], "5.0.0", "O(1)",
         "Overwrite a stream's last id and, optionally, its counters.",
         keys: &[one(&[Rw, Update])],
@@ -123,8 +116,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Stream;
             string("max_deleted_entry_id").after("MAXDELETEDID").optional().since("7.0.0")
         ],
         history: &[("7.0.0", "Accepts `ENTRIESADDED` and `MAXDELETEDID`.")],
-        events: Some(|it| it.always('t', "xsetid")),
-        reads: Some(reads::summary);
+        events: Some(|it| it.always('t', "xsetid"));
     "xlen", 2, Read(read::xlen, Latest), [ReadOnly Fast], "5.0.0", "O(1)",
         "Count the entries that a stream holds.",
         keys: &[one(&[Ro])],
@@ -133,15 +125,13 @@ pub(crate) const COMMANDS: &[Command] = commands! { Stream;
         "Read the stream entries between two ids, oldest first.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("start"), string("end"), COUNT],
-        history: &[("6.2.0", "A leading `(` excludes a bound.")],
-        reads: Some(|it| reads::range(it, Direction::Forward));
+        history: &[("6.2.0", "A leading `(` excludes a bound.")];
     "xrevrange", -4, Read(read::xrevrange, Budgeted), [ReadOnly], "5.0.0",
         "O(N) for N entries returned",
         "Read the stream entries between two ids, newest first.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("end"), string("start"), COUNT],
-        history: &[("6.2.0", "A leading `(` excludes a bound.")],
-        reads: Some(|it| reads::range(it, Direction::Reverse));
+        history: &[("6.2.0", "A leading `(` excludes a bound.")];
     "xread", -4, Read(read::xread, Budgeted), [ReadOnly Blocking], "5.0.0",
         "O(N) for N entries returned",
         "Read the entries after given ids from several streams, optionally waiting for some.",
@@ -149,8 +139,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Stream;
         keys: &[streams(1, &[Ro, Access])],
         arguments: &[COUNT, BLOCK, STREAMS],
         history: &[("7.4.0", "The id `+` asks for the last entry.")],
-        roles: &[ReadsFeed],
-        reads: Some(reads::delivered);
+        roles: &[ReadsFeed];
     "xreadgroup", -7, Write(read::xreadgroup), [Write Blocking], "5.0.0",
         "O(M) for M entries returned; CLAIM adds O(N) for N pending entries",
         "Deliver new entries to a group's consumer, or repeat those it has not acknowledged.",
@@ -164,14 +153,12 @@ pub(crate) const COMMANDS: &[Command] = commands! { Stream;
         ],
         roles: &[MayGrow],
         events: Some(|it| it.each_created('t', "xgroup-createconsumer")),
-        has_part: Some(read::has_reader),
-        reads: Some(reads::delivered);
+        has_part: Some(read::has_reader);
     "xack", -4, Write(pending::xack), [Write Fast], "5.0.0", "O(1) per id",
         "Acknowledge a group's pending entries; returns how many were pending.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, string("group"), string("id").multiple()],
-        events: Some(|_| ()),
-        reads: Some(reads::named_pending);
+        events: Some(|_| ());
     "xpending", -3, Read(pending::xpending, Budgeted), [ReadOnly], "5.0.0",
         "O(N) for N pending entries examined, or N consumers in the summary",
         "Summarize or list the entries that a group has not acknowledged.",
@@ -181,8 +168,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Stream;
             string("start"), string("end"), integer("count"), string("consumer").optional()
         ]).optional()],
         history: &[("6.2.0", "Accepts `IDLE`; a leading `(` excludes a bound.")],
-        tips: &["nondeterministic_output"],
-        reads: Some(|it| reads::group(it, Some(3)));
+        tips: &["nondeterministic_output"];
     "xclaim", -6, Write(pending::xclaim), [Write Fast], "5.0.0",
         "O(log N) per id, among N pending entries",
         "Transfer the given pending entries to a consumer if they have been idle long enough.",
@@ -198,8 +184,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Stream;
         tips: &["nondeterministic_output"],
         roles: &[MayGrow],
         events: Some(|it| it.each_created('t', "xgroup-createconsumer")),
-        has_part: Some(pending::has_claimant),
-        reads: Some(|it| reads::named(it).and(reads::named_pending(it)));
+        has_part: Some(pending::has_claimant);
     "xautoclaim", -6, Write(pending::xautoclaim), [Write Fast], "6.2.0",
         "O(1) per pending entry examined, at most ten times COUNT",
         "Scan a group's pending entries and transfer the idle ones to a consumer.",
@@ -213,8 +198,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Stream;
         tips: &["nondeterministic_output"],
         roles: &[MayGrow],
         events: Some(|it| it.each_created('t', "xgroup-createconsumer")),
-        has_part: Some(pending::has_claimant),
-        reads: Some(|it| reads::group(it, Some(5)));
+        has_part: Some(pending::has_claimant);
     "xgroup", -2, Container, [], "5.0.0", "Varies by subcommand",
         "Manage a stream's consumer groups and their members.",
         subcommands: groups::SUBCOMMANDS;

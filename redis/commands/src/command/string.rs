@@ -34,7 +34,6 @@ use super::declare::{Events, commands};
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
-use crate::number;
 
 /// The longest string. Part of the state machine: every replica must refuse at the same length.
 pub const MAX_STRING: u64 = crate::keyspace::MAX_STRING;
@@ -80,14 +79,12 @@ pub(crate) const COMMANDS: &[Command] = commands! { String;
         ],
         events: Some(|it| set_events(it, set_options(it.args).expiry.is_some())),
         key_flags: Some(set_key_flags),
-        overwrites: Some(set_overwrites),
-        reads: Some(|it| it.all());
+        overwrites: Some(set_overwrites);
     "delifeq", 3, Write(delifeq), [Write Fast], "9.0.0", "O(N) for N bytes compared",
         "Delete a key only if it holds the given string.",
         keys: &[one(&[Rm, Delete])],
         arguments: &[KEY, string("value")],
-        events: Some(|it| it.each_stored('g', "del")),
-        reads: Some(|it| it.all());
+        events: Some(|it| it.each_stored('g', "del"));
     "setnx", 3, Write(setnx), [Write DenyOom Fast], "1.0.0", "O(1)",
         "Set a key to a string value only if the key does not exist.",
         keys: &[one(&[Ow, Insert])],
@@ -160,26 +157,22 @@ pub(crate) const COMMANDS: &[Command] = commands! { String;
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("value")],
         events: Some(|it| it.always('$', "append")),
-        effects: Some(Rule::Command),
-        reads: Some(|it| it.bytes(it.key.size(), 1));
+        effects: Some(Rule::Command);
     "getrange", 4, Read(getrange, Latest), [ReadOnly], "2.4.0", "O(N) for N bytes in the reply",
         "Read a string's bytes from offset start to end, inclusive.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, integer("start"), integer("end")],
-        reads: Some(|it| it.between(2, 3));
+        arguments: &[KEY, integer("start"), integer("end")];
     "substr", 4, Read(getrange, Latest), [ReadOnly], "1.0.0", "O(N) for N bytes in the reply",
         "Deprecated alias of GETRANGE.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("start"), integer("end")],
-        deprecated: Some(("2.0.0", "`GETRANGE`")),
-        reads: Some(|it| it.between(2, 3));
+        deprecated: Some(("2.0.0", "`GETRANGE`"));
     "setrange", 4, Write(setrange), [Write DenyOom], "2.2.0", "O(N) for N bytes written",
         "Write bytes into a string at an offset, filling any gap with zero bytes.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("offset"), string("value")],
         events: Some(|it| it.each_changed('$', "setrange")),
-        effects: Some(Rule::Command),
-        reads: Some(|it| it.bytes(number::positive_count(it.word(2)?)?, it.word(3)?.len()));
+        effects: Some(Rule::Command);
 };
 
 /// The key, which every command here has as its first argument.

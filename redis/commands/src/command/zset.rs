@@ -37,7 +37,6 @@ pub(super) mod index;
 mod random;
 mod range;
 mod read;
-pub(super) mod reads;
 pub(super) mod remove;
 pub(super) mod rows;
 mod survivors;
@@ -45,7 +44,6 @@ mod survivors;
 mod tests;
 
 pub use self::index::build_step;
-use self::range::By;
 use super::Command;
 use super::declare::argument::words::{block, integer, token};
 use super::declare::{Argument, commands};
@@ -85,37 +83,32 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
             ("3.0.2", "Takes a condition (`NX`, `XX`), `CH` to count changes and `INCR` to add."),
             ("6.2.0", "Takes a condition on the current score (`GT`, `LT`)."),
         ],
-        events: Some(add::zadd_events),
-        reads: Some(|it| reads::scored(it, it.after("INCR").is_some()));
+        events: Some(add::zadd_events);
     "zincrby", 4, Write(add::zincrby), [Write DenyOom Fast], "1.2.0",
         "O(log(N)) for a sorted set of N members",
         "Add a number to a member's score; a missing member starts at 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, integer("increment"), string("member")],
-        events: Some(|it| it.each_changed('z', "zincr")),
-        reads: Some(|it| reads::scored(it, true));
+        events: Some(|it| it.each_changed('z', "zincr"));
     "zrem", -3, Write(remove::zrem), [Write Fast], "1.2.0",
         "O(M*log(N)) for M members given and a sorted set of N",
         "Delete the given members from a sorted set; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("member").multiple()],
         history: &[("2.4.0", "Accepts multiple members.")],
-        events: Some(|it| it.if_counted('z', "zrem")),
-        reads: Some(|it| it.named(2, 1));
+        events: Some(|it| it.if_counted('z', "zrem"));
     "zpopmin", -2, Write(remove::zpopmin), [Write Fast], "5.0.0", POP_COST,
         "Pop the lowest-scoring member, or up to count members, from a sorted set.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional()],
-        events: Some(|it| it.each_changed('z', "zpopmin")),
-        reads: Some(|it| it.head());
+        events: Some(|it| it.each_changed('z', "zpopmin"));
     "zpopmax", -2, Write(remove::zpopmax), [Write Fast], "5.0.0", POP_COST,
         "Pop the highest-scoring member, or up to count members, from a sorted set.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional()],
-        events: Some(|it| it.each_changed('z', "zpopmax")),
-        reads: Some(|it| it.tail());
+        events: Some(|it| it.each_changed('z', "zpopmax"));
     "zmpop", -4, Write(remove::zmpop), [Write], "7.0.0", MULTI_POP_COST,
         "Pop from the low or high end of the first non-empty sorted set among the given keys.",
         keys: &[counted(&[Rw, Access, Delete])],
@@ -124,65 +117,55 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
             integer("numkeys"), KEYS, one_of("where", ENDS),
             integer("count").after("COUNT").optional()
         ],
-        events: Some(|it| remove::pop_first_events(it, 1)),
-        reads: Some(|it| it.chosen_end());
+        events: Some(|it| remove::pop_first_events(it, 1));
     "zremrangebyrank", 4, Write(remove::zremrangebyrank), [Write], "2.0.0", REMOVAL_COST,
         "Delete the sorted set members ranked from start to stop.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("start"), integer("stop")],
         events: Some(|it| it.if_counted('z', "zremrangebyrank")),
-        effects: Some(Rule::Command),
-        reads: Some(|it| reads::range(it, None));
+        effects: Some(Rule::Command);
     "zremrangebyscore", 4, Write(remove::zremrangebyscore), [Write], "1.2.0", REMOVAL_COST,
         "Delete the sorted set members with scores between min and max.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, double("min"), double("max")],
         events: Some(|it| it.if_counted('z', "zremrangebyscore")),
-        effects: Some(Rule::Command),
-        reads: Some(|it| reads::range(it, Some(By::Score)));
+        effects: Some(Rule::Command);
     "zremrangebylex", 4, Write(remove::zremrangebylex), [Write], "2.8.9", REMOVAL_COST,
         "Delete the sorted set members between min and max in lexicographic order.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("min"), string("max")],
-        events: Some(|it| it.if_counted('z', "zremrangebylex")),
-        reads: Some(|it| reads::range(it, Some(By::Lex)));
+        events: Some(|it| it.if_counted('z', "zremrangebylex"));
     "zcard", 2, Read(read::zcard, Latest), [ReadOnly Fast], "1.2.0", "O(1)",
         "Report how many members a sorted set holds.",
         keys: &[one(&[Ro])],
         arguments: &[KEY];
-    "zscore", 3, Read(read::zscore, Snapshot), [ReadOnly Fast], "1.2.0", "O(1)",
+    "zscore", 3, Read(read::zscore, Budgeted), [ReadOnly Fast], "1.2.0", "O(1)",
         "Look up one member's score; nil if it is missing.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, string("member")],
-        reads: Some(|it| it.named(2, 1));
+        arguments: &[KEY, string("member")];
     "zmscore", -3, Read(read::zmscore, Budgeted), [ReadOnly Fast], "6.2.0",
         "O(N) for N members given",
         "Look up several members' scores, with nil for each missing one.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, string("member").multiple()],
-        reads: Some(|it| it.named(2, 1));
+        arguments: &[KEY, string("member").multiple()];
     "zrank", -3, Read(read::zrank, Budgeted), [ReadOnly Fast], "2.0.0", RANK_COST,
         "Return a member's rank, lowest score first; nil if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("member"), token("WITHSCORE").optional().since("7.2.0")],
-        history: &[("7.2.0", "Can also return the score.")],
-        reads: Some(|it| reads::member(it, it.word(2)?).map(drop));
+        history: &[("7.2.0", "Can also return the score.")];
     "zrevrank", -3, Read(read::zrevrank, Budgeted), [ReadOnly Fast], "2.0.0", RANK_COST,
         "Return a member's rank, highest score first; nil if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("member"), token("WITHSCORE").optional().since("7.2.0")],
-        history: &[("7.2.0", "Can also return the score.")],
-        reads: Some(|it| reads::member(it, it.word(2)?).map(drop));
+        history: &[("7.2.0", "Can also return the score.")];
     "zcount", 4, Read(read::zcount, Budgeted), [ReadOnly Fast], "2.0.0", RANK_COST,
         "Count the members with scores between min and max.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, double("min"), double("max")],
-        reads: Some(|it| it.any());
+        arguments: &[KEY, double("min"), double("max")];
     "zlexcount", 4, Read(read::zlexcount, Budgeted), [ReadOnly Fast], "2.8.9", RANK_COST,
         "Count the members between min and max in lexicographic order.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, string("min"), string("max")],
-        reads: Some(|it| it.any());
+        arguments: &[KEY, string("min"), string("max")];
     "zrandmember", -2, Read(random::zrandmember, Budgeted), [ReadOnly], "6.2.0",
         "O(M*log(N)) for M members drawn from a sorted set of N",
         "Draw random members from a sorted set; a negative count allows repeats.",
@@ -211,8 +194,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
         ],
         history: &[
             ("6.2.0", "Accepts `BYSCORE`, `BYLEX`, `REV` and `LIMIT`."),
-        ],
-        reads: Some(|it| reads::range(it, None));
+        ];
     "zrangestore", -5, Write(range::zrangestore), [Write DenyOom], "6.2.0",
         "O(log(N)+M) for M members copied from a sorted set of N",
         "Replace the destination key with the members that ZRANGE selects; returns their number.",
@@ -222,14 +204,12 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
             one_of("sortby", &[token("BYSCORE"), token("BYLEX")]).optional(),
             token("REV").optional(), LIMIT
         ],
-        events: Some(|it| it.each_stored('z', "zrangestore")),
-        reads: Some(|it| reads::range(it, None));
+        events: Some(|it| it.each_stored('z', "zrangestore"));
     "zrevrange", -4, Read(range::zrevrange, Budgeted), [ReadOnly], "1.2.0", RANGE_COST,
         "Read the members ranked from start to stop, highest score first.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("start"), integer("stop"), token("WITHSCORES").optional()],
-        deprecated: Some(("6.2.0", "`ZRANGE key start stop REV`")),
-        reads: Some(|it| reads::reverse_range(it, By::Index));
+        deprecated: Some(("6.2.0", "`ZRANGE key start stop REV`"));
     "zrangebyscore", -4, Read(range::zrangebyscore, Budgeted), [ReadOnly], "1.0.5", RANGE_COST,
         "Read the members with scores between min and max, lowest first.",
         keys: &[one(&[Ro, Access])],
@@ -238,8 +218,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
             LIMIT
         ],
         history: &[("2.0.0", "Can include scores in the reply.")],
-        deprecated: Some(("6.2.0", "`ZRANGE key min max BYSCORE`")),
-        reads: Some(|it| reads::range(it, Some(By::Score)));
+        deprecated: Some(("6.2.0", "`ZRANGE key min max BYSCORE`"));
     "zrevrangebyscore", -4, Read(range::zrevrangebyscore, Budgeted), [ReadOnly], "2.2.0",
         RANGE_COST,
         "Read the members with scores between max and min, highest first.",
@@ -249,8 +228,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
             LIMIT
         ],
         history: &[("2.1.6", "A leading `(` makes a bound exclusive.")],
-        deprecated: Some(("6.2.0", "`ZRANGE key max min BYSCORE REV`")),
-        reads: Some(|it| reads::reverse_range(it, By::Score));
+        deprecated: Some(("6.2.0", "`ZRANGE key max min BYSCORE REV`"));
     "zrangebylex", -4, Read(range::zrangebylex, Budgeted), [ReadOnly], "2.8.9", RANGE_COST,
         "Read the members between min and max in lexicographic order.",
         keys: &[one(&[Ro, Access])],
@@ -258,8 +236,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
             KEY, string("min"), string("max"),
             LIMIT
         ],
-        deprecated: Some(("6.2.0", "`ZRANGE key min max BYLEX`")),
-        reads: Some(|it| reads::range(it, Some(By::Lex)));
+        deprecated: Some(("6.2.0", "`ZRANGE key min max BYLEX`"));
     "zrevrangebylex", -4, Read(range::zrevrangebylex, Budgeted), [ReadOnly], "2.8.9", RANGE_COST,
         "Read the members between max and min in reverse lexicographic order.",
         keys: &[one(&[Ro, Access])],
@@ -267,6 +244,5 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
             KEY, string("max"), string("min"),
             LIMIT
         ],
-        deprecated: Some(("6.2.0", "`ZRANGE key max min BYLEX REV`")),
-        reads: Some(|it| reads::reverse_range(it, By::Lex));
+        deprecated: Some(("6.2.0", "`ZRANGE key max min BYLEX REV`"));
 };

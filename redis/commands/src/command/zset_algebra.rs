@@ -46,19 +46,16 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
     "zinter", -3, Read(zinter, Budgeted), [ReadOnly], "6.2.0", INTER_COST,
         "List the members common to all inputs, ordered by their combined scores.",
         keys: &[counted(&[Ro, Access])],
-        arguments: &[NUMKEYS, KEYS, WEIGHTS, AGGREGATE, WITHSCORES],
-        reads: Some(|it| it.intersection());
+        arguments: &[NUMKEYS, KEYS, WEIGHTS, AGGREGATE, WITHSCORES];
     "zdiff", -3, Read(zdiff, Budgeted), [ReadOnly], "6.2.0", DIFF_COST,
         "List the members of the first input that are in none of the others.",
         keys: &[counted(&[Ro, Access])],
-        arguments: &[NUMKEYS, KEYS, WITHSCORES],
-        reads: Some(|it| it.difference());
+        arguments: &[NUMKEYS, KEYS, WITHSCORES];
     "zintercard", -3, Read(zintercard, Budgeted), [ReadOnly], "7.0.0",
         "O(N*K) at most, for K inputs of which the smallest has N members",
         "Count the members common to all inputs, stopping at LIMIT.",
         keys: &[counted(&[Ro, Access])],
-        arguments: &[NUMKEYS, KEYS, integer("limit").after("LIMIT").optional()],
-        reads: Some(|it| it.intersection());
+        arguments: &[NUMKEYS, KEYS, integer("limit").after("LIMIT").optional()];
     "zunionstore", -4, Write(zunionstore), [Write DenyOom], "2.0.0",
         "O(N)+O(M log(M)) for N members across all inputs and a result of M",
         "Store the result of ZUNION in the destination key; returns its size.",
@@ -69,14 +66,12 @@ pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
         "Store the result of ZINTER in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), counted_at(2, &[Ro, Access])],
         arguments: &[DESTINATION, NUMKEYS, SOURCES, WEIGHTS, AGGREGATE],
-        events: Some(|it| it.each_stored('z', "zinterstore")),
-        reads: Some(|it| it.intersection());
+        events: Some(|it| it.each_stored('z', "zinterstore"));
     "zdiffstore", -4, Write(zdiffstore), [Write DenyOom], "6.2.0", DIFF_COST,
         "Store the result of ZDIFF in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), counted_at(2, &[Ro, Access])],
         arguments: &[DESTINATION, NUMKEYS, SOURCES],
-        events: Some(|it| it.each_stored('z', "zdiffstore")),
-        reads: Some(|it| it.difference());
+        events: Some(|it| it.each_stored('z', "zdiffstore"));
 };
 
 fn zunion(view: &View<'_>, args: &Args) -> CommandResult {

@@ -14,18 +14,12 @@ use neokv_engine::{Cursor, Direction, EngineError, KeyRange, Read, Slice};
 pub struct Latest<'a> {
     read: &'a dyn Read,
     refused: Cell<bool>,
-    missed: Cell<bool>,
 }
 
 impl<'a> Latest<'a> {
     /// Look-ups in `read`.
     pub fn new(read: &'a dyn Read) -> Latest<'a> {
-        Latest { read, refused: Cell::new(false), missed: Cell::new(false) }
-    }
-
-    /// Whether a row that the row cache lacked was found in RocksDB.
-    pub fn has_missed(&self) -> bool {
-        self.missed.get()
+        Latest { read, refused: Cell::new(false) }
     }
 
     /// Whether more than look-ups was asked for. Then no answer built from this read counts.
@@ -45,11 +39,7 @@ impl Read for Latest<'_> {
     }
 
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>, EngineError> {
-        let found = self.read.get(family, key);
-        if matches!(&found, Ok(Some(value)) if value.was_missed()) {
-            self.missed.set(true);
-        }
-        found
+        self.read.get(family, key)
     }
 
     fn cursor(

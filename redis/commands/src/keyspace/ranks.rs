@@ -120,11 +120,6 @@ impl<'a> RankIndex<'a> {
         Ok(Some(below))
     }
 
-    /// Reads the nodes that lead to a position.
-    pub(crate) fn read_path(&self, position: &[u8]) -> Result<(), CommandError> {
-        self.descend(|node, _| find(self.view, self.owner, node, position)).map(drop)
-    }
-
     /// The number of members in a span; `None` if the build has not got there.
     pub(crate) fn count(&self, span: &ScoreSpan) -> Result<Option<u64>, CommandError> {
         let Some(end) = self.below(span.end.as_deref())? else { return Ok(None) };

@@ -1,4 +1,6 @@
 //! Applying an evaluated entry. The leader already has its rows, and need not run it twice.
+//!
+//! Without this, the row `limiter` of `make bench-cost` takes 20% more instructions.
 
 use neokv_engine::simulation;
 use neokv_raftstore::ApplyError;

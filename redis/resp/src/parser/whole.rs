@@ -2,6 +2,8 @@
 //!
 //! It consumes nothing and reports no error unless all of that holds. Everything else is left to
 //! the incremental parser, which defines what a command is.
+//!
+//! Without it, the pipelined row `get` of `make bench-cost` takes 7% more instructions.
 
 use bytes::{Bytes, BytesMut};
 

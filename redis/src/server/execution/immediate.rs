@@ -7,14 +7,13 @@
 
 use std::time::Duration;
 
-use neokv_engine::RowKeys;
 use neokv_engine::read_pool::Purpose;
 
 use super::reads::{Reader, Routed, RoutedRead};
 use super::state::Permission;
 use crate::access::acl::User;
 use crate::command::CommandResult;
-use crate::server::connection::link::{CloseReason, Link};
+use crate::server::connection::link::CloseReason;
 use crate::server::leader::loads;
 use crate::server::leader::region_read::{Ran, RegionRead};
 use crate::server::request::Request;
@@ -68,8 +67,7 @@ pub(crate) fn read_immediately(reader: Reader<'_>) -> Attempt {
     }
     let Some(permission) = &mut state.permission else { return long_way() };
     permission.read.reuse(origin.namespace, seed);
-    let Ok(Ran { outcome, rows, has_missed, needs_disk }) =
-        permission.read.run(mode, context, handler, args)
+    let Ok(Ran { outcome, rows, needs_disk }) = permission.read.run(mode, context, handler, args)
     else {
         return long_way();
     };
@@ -81,10 +79,6 @@ pub(crate) fn read_immediately(reader: Reader<'_>) -> Attempt {
     };
     permission.next_command = link.commands + 1;
     count_slot(link, call, place.slot, Use::Read);
-    state.fetched = match state.fetched {
-        0 if has_missed => fetch_ahead(link, origin.namespace),
-        fetched => fetched.saturating_sub(1),
-    };
     Attempt::Ran(outcome)
 }
 
@@ -122,19 +116,4 @@ pub(crate) async fn read_after_load(
         Ok(None) => read_immediately(reader),
         Err(error) => Attempt::Routed(Err(NoRoute::Refused(error.reply()))),
     })
-}
-
-/// Fetches the records of the commands that follow in the input from the block cache, in one batch.
-/// Returns the number of those commands.
-#[cold]
-fn fetch_ahead(link: &Link, namespace: u32) -> usize {
-    let (mut rows, mut commands) = (RowKeys::default(), 0);
-    loads::look_ahead(link, |command, args| {
-        command.records(namespace, args, &mut rows);
-        commands += 1;
-    });
-    if rows.len() > 1 {
-        link.context.store.engine().fetch_cached(&rows);
-    }
-    commands
 }

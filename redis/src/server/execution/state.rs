@@ -21,8 +21,6 @@ const ROWS_PER_TURN: u32 = 4096;
 #[derive(Default)]
 pub(crate) struct ReadState {
     pub(super) permission: Option<Permission>,
-    /// This many more reads have had their rows fetched.
-    pub(super) fetched: usize,
     /// Rows read since the connection last yielded its thread.
     pub(super) rows: u32,
 }
@@ -49,7 +47,6 @@ impl ReadState {
     /// Forgets what holds for one batch of commands only.
     pub(crate) fn end_batch(&mut self) {
         self.permission = None;
-        self.fetched = 0;
     }
 }
 

@@ -66,8 +66,9 @@ impl Loaded {
                 let (context, read) = (Arc::clone(context), read.clone());
                 finished = Some(receiver);
                 add_read(plan, (namespace, command, args), move |args| {
-                    let sent = read.run_on_pool(&context, handler, args).map(|it| sender.send(it));
-                    sent.err().unwrap_or_default()
+                    if let Some(finished) = read.run_on_pool(&context, handler, args) {
+                        let _has_given_up = sender.send(finished);
+                    }
                 });
             } else {
                 add_call(plan, (namespace, command, args), NOW);

@@ -3,7 +3,7 @@
 //! ```text
 //!              ┌─ Latest ── one look-up? ── yes ──────────────────► this thread
 //!              │              no: a string in chunks, as Budgeted
-//! locks ─ mode ┼─ Snapshot, Budgeted ── within the budget? ─ yes ─► this thread
+//! locks ─ mode ┼─ Budgeted ── within the budget? ─ yes ───────────► this thread
 //!              │                    no: discarded, again ───┐
 //!              └─ Blocking ─────────────────────────────────┴────► blocking pool, a few at a time
 //! ```

@@ -8,7 +8,6 @@ use std::sync::atomic::AtomicU64;
 
 use neokv_commands::machine::loads::NOW;
 use neokv_encoding::region::{Descriptor, Epoch};
-use neokv_engine::read_pool::Load;
 use neokv_engine::simulation::{self, Place};
 use neokv_engine::{FrozenEngine, Read, ReadBudget};
 use neokv_raftstore::delay_at;
@@ -30,8 +29,9 @@ use crate::state::host::Host;
 /// share.
 const BUDGET: ReadBudget = ReadBudget { rows: 1024, bytes: 256 << 10 };
 
-fn budget() -> ReadBudget {
-    if simulation::chooses(Place::SmallBudget) { ReadBudget { rows: 20, ..BUDGET } } else { BUDGET }
+/// A simulation has few rows, so it sometimes makes a budget small enough to be exceeded.
+fn budget(usual: ReadBudget) -> ReadBudget {
+    if simulation::chooses(Place::SmallBudget) { ReadBudget { rows: 20, ..usual } } else { usual }
 }
 
 /// A read of one Region that may happen now.
@@ -52,8 +52,6 @@ pub struct Ran {
     pub outcome: Option<CommandResult>,
     /// The rows that a budgeted read has read; they took time even if there is no outcome.
     pub rows: u32,
-    /// Whether a single look-up has missed the row cache.
-    pub has_missed: bool,
     /// Whether it has no outcome because a row is not in memory.
     pub needs_disk: bool,
 }
@@ -163,12 +161,12 @@ impl RegionRead {
                     let view = self.view(context, &context.cursors, &latest, now);
                     let outcome = handler(&view.noting(&expired).counting(&lookups), args);
                     (!latest.has_refused()).then(|| {
-                        let (needs_disk, has_missed) = (read.needs_disk(), latest.has_missed());
+                        let needs_disk = read.needs_disk();
                         if needs_disk {
-                            return Ran { outcome: None, rows: 0, has_missed, needs_disk };
+                            return Ran { outcome: None, rows: 0, needs_disk };
                         }
                         context.services.admin.keyspace.add(&lookups);
-                        Ran { outcome: Some(outcome), rows: 0, has_missed, needs_disk }
+                        Ran { outcome: Some(outcome), rows: 0, needs_disk }
                     })
                 })?;
                 match outcome {
@@ -177,7 +175,7 @@ impl RegionRead {
                 }
             }
             // Only what is in memory, and not more than the budget.
-            _ => self.region.read_budgeted(&self.point, budget(), |read, now| {
+            _ => self.region.read_budgeted(&self.point, budget(BUDGET), |read, now| {
                 let (_meter, own) =
                     (tenants.meter(self.namespace), tenants.cursors(self.namespace));
                 let view =
@@ -189,7 +187,7 @@ impl RegionRead {
                     outcome
                 });
                 let needs_disk = read.needs_disk();
-                Ran { outcome, rows: read.rows_read(), has_missed: false, needs_disk }
+                Ran { outcome, rows: read.rows_read(), needs_disk }
             }),
         }?;
         self.check_unlocked(ran.outcome.as_ref())?;
@@ -231,26 +229,25 @@ impl RegionRead {
         self.found_expired(context, args, expired.into_inner()).map(|()| outcome)
     }
 
-    /// Runs a handler on the read pool. Without a result, it returns the loads of further rows.
+    /// Runs a handler on the read pool. `None` if its budget was not enough.
     pub(crate) fn run_on_pool(
         &self,
         context: &Context,
         handler: ReadHandler,
         args: &Args,
-    ) -> Result<Finished, Vec<Load>> {
+    ) -> Option<Finished> {
         let own = context.services.tenants().cursors(self.namespace);
         let cursors = own.as_deref().unwrap_or(&context.cursors);
-        let ran = self.region.read_on_pool(&self.point, NOW, |read, now| {
-            let (expired, lookups) = (AtomicU64::new(0), Lookups::default());
-            let view = self.view(context, cursors, &read, now);
+        let ran = self.region.read_on_pool(&self.point, budget(NOW), |loading, now| {
+            let expired = AtomicU64::new(0);
+            let lookups = Lookups::default();
+            let view = self.view(context, cursors, loading, now);
             let outcome = handler(&view.noting(&expired).counting(&lookups), args);
-            match read.is_exact() {
-                true => Ok(Finished { outcome, lookups, expired_by_ms: expired.into_inner() }),
-                false => Err(read.finish()),
-            }
+            let finished = Finished { outcome, lookups, expired_by_ms: expired.into_inner() };
+            (!loading.is_spent()).then_some(finished)
         });
         // If the Region has changed, the next attempt finds that too.
-        ran.unwrap_or(Err(Vec::new()))
+        ran.ok().flatten()
     }
 
     /// The outcome of a read that has finished on the pool, if it counts.

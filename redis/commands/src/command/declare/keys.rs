@@ -113,12 +113,6 @@ impl KeySpec {
         KeySpec { note, ..self }
     }
 
-    /// Like [`KeySpec::indexes`], but without a row's `find_keys`.
-    pub(crate) fn declared_indexes(self, args: &Args) -> impl Iterator<Item = usize> + use<> {
-        let (start, end, step) = self.bounds(args).unwrap_or((0, 0, 1));
-        (start..end).step_by(step)
-    }
-
     /// Start, end (exclusive) and step of the key indexes, if this specification alone tells them.
     #[inline]
     pub(crate) fn bounds(self, args: &Args) -> Option<(usize, usize, usize)> {

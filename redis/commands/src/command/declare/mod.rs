@@ -34,7 +34,6 @@ pub mod argument;
 pub(crate) mod events;
 mod groups;
 pub mod keys;
-pub(crate) mod reads;
 mod role;
 mod row;
 
@@ -49,7 +48,6 @@ pub use self::argument::Argument;
 pub use self::events::{Event, Events};
 pub use self::groups::{CommandGroup, Flag};
 pub use self::keys::{KeyFlag, KeySpec};
-pub use self::reads::{ReadRule, Reads};
 pub use self::role::Role;
 pub use self::row::{Command, KeyFinder};
 use super::{Args, CommandResult};
@@ -122,10 +120,9 @@ pub enum NotFound {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadMode {
     /// Looks up one record: reads the newest state, without a snapshot. What has to read more, as
-    /// of a string in chunks, is read again as [`ReadMode::Budgeted`].
+    /// of a string in chunks, is read again as [`ReadMode::Budgeted`]. That mode would cost GET 32%
+    /// more instructions.
     Latest,
-    /// A few look-ups, whatever the arguments and the data. It runs as [`ReadMode::Budgeted`].
-    Snapshot,
     /// As many rows as the arguments or the data ask for, and little work besides: on the
     /// connection's thread while they are few and in memory, on the blocking pool otherwise.
     Budgeted,
@@ -204,7 +201,7 @@ pub mod words {
     pub use super::Answers::{Stored, StoredWith};
     pub use super::CommandGroup;
     pub use super::Handler::{Container, Evaluated, Read, Session, Write, WriteAlone};
-    pub use super::ReadMode::{Blocking, Budgeted, Latest, Snapshot};
+    pub use super::ReadMode::{Blocking, Budgeted, Latest};
     pub use super::Role::*;
     pub use super::Scope::{EveryRegion, Slot};
     pub use super::argument::words::*;

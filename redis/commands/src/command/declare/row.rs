@@ -8,7 +8,7 @@ use neokv_resp::{Protocol, Reply};
 
 use super::{
     Answers, Argument, Blocks, Change, CommandGroup, Events, FindArgument, Flag, Handler, KeyFlag,
-    KeySpec, ReadRule, Role, Scope, WriteHandler,
+    KeySpec, Role, Scope, WriteHandler,
 };
 use crate::command::{Args, CommandResult};
 use crate::error::CommandError;
@@ -72,8 +72,6 @@ pub struct Command {
     pub effects: Option<Rule>,
     /// Of a write that may create a part of a value on the way: whether the key has that part.
     pub has_part: Option<fn(&View<'_>, &Bytes, &Args) -> bool>,
-    /// Reads the rows that it needs of a key, if the key's flags do not tell which.
-    pub reads: Option<ReadRule>,
     /// Finds the keys of an `unknown` key specification.
     pub find_keys: Option<KeyFinder>,
     /// If a call reads keys that only the data names: the error for a user who may not read all.
@@ -126,7 +124,6 @@ impl Command {
             events: None,
             effects: None,
             has_part: None,
-            reads: None,
             find_keys: None,
             unnamed_keys: None,
             key_flags: None,

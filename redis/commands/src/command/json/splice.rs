@@ -30,8 +30,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
     "jsonsplice", -1, Write(jsonsplice), [Write], "7.2.0", "O(N) for documents of N bytes",
         "Replace bytes of JSON documents.",
         keys: &[KeySpec { find: FindKeys::ToLast { step: 5 }, ..one(&[Rw, Update]) }],
-        overwrites: Some(|args| args.iter().skip(4).step_by(5).all(|length| length == ALL)),
-        reads: Some(|it| it.all());
+        overwrites: Some(|args| args.iter().skip(4).step_by(5).all(|length| length == ALL));
 };
 
 /// One change to the text of a document.

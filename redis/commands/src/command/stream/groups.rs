@@ -6,7 +6,6 @@ use neokv_resp::Reply;
 use super::open_group::{OpenGroup, step};
 use super::open_stream::OpenStream;
 use super::parse::{self, refusal};
-use super::reads;
 use crate::command::args::{self, is};
 use crate::command::declare::words::{integer, named_token, one_of, string};
 use crate::command::declare::{Argument, commands};
@@ -35,39 +34,34 @@ pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream;
             "CREATE key group id|$ [MKSTREAM] [ENTRIESREAD count]",
             "    Adds a group that reads after the id. MKSTREAM creates a missing stream.",
         ],
-        events: Some(|it| it.always('t', "xgroup-create")),
-        reads: Some(reads::summary);
+        events: Some(|it| it.always('t', "xgroup-create"));
     "xgroup|setid", -5, Write(setid), [Write], "5.0.0", "O(1)",
         "Move a consumer group to another position in its stream.",
         keys: &[at(2, &[Rw, Update])],
         arguments: &[KEY, string("groupname"), POSITION, ENTRIES_READ],
         history: &[("7.0.0", "Accepts `ENTRIESREAD`.")],
         help: &["SETID key group id|$ [ENTRIESREAD count]", "    Moves the group to the id."],
-        events: Some(|it| it.always('t', "xgroup-setid")),
-        reads: Some(reads::summary);
+        events: Some(|it| it.always('t', "xgroup-setid"));
     "xgroup|destroy", 4, Write(destroy), [Write], "5.0.0",
         "O(N) for N pending entries and consumers",
         "Delete a consumer group with its consumers and pending entries.",
         keys: &[at(2, &[Rw, Delete])],
         arguments: &[KEY, string("groupname")],
         help: &["DESTROY key group", "    Deletes the group, its consumers and pending entries."],
-        events: Some(|it| it.if_counted('t', "xgroup-destroy")),
-        reads: Some(|it| reads::group(it, None));
+        events: Some(|it| it.if_counted('t', "xgroup-destroy"));
     "xgroup|createconsumer", 5, Write(create_consumer), [Write DenyOom], "6.2.0", "O(1)",
         "Add a consumer to a group; returns 0 if it is already there.",
         keys: &[at(2, &[Rw, Insert])],
         arguments: &[KEY, string("groupname"), string("consumername")],
         help: &["CREATECONSUMER key group consumer", "    Adds a consumer to the group."],
-        events: Some(|it| it.if_counted('t', "xgroup-createconsumer")),
-        reads: Some(|it| reads::group(it, None));
+        events: Some(|it| it.if_counted('t', "xgroup-createconsumer"));
     "xgroup|delconsumer", 5, Write(delete_consumer), [Write], "5.0.0",
         "O(1) per pending entry of the consumer",
         "Remove a consumer from a group; returns how many pending entries it had.",
         keys: &[at(2, &[Rw, Delete])],
         arguments: &[KEY, string("groupname"), string("consumername")],
         help: &["DELCONSUMER key group consumer", "    Deletes a consumer and what it owns."],
-        events: Some(|it| it.when(it.has_signals, 't', "xgroup-delconsumer")),
-        reads: Some(|it| reads::group(it, None));
+        events: Some(|it| it.when(it.has_signals, 't', "xgroup-delconsumer"));
     "xgroup|help", 2, Read(super::help, Latest), [Loading Stale], "5.0.0", "O(1)",
         "List the subcommands of XGROUP.",
         scope: Some(Slot(|_| None));

@@ -6,7 +6,6 @@ use neokv_resp::Reply;
 use super::open_group::OpenGroup;
 use super::open_stream::{OpenStream, counted_id, id_reply};
 use super::parse::{self, ALL};
-use super::reads;
 use crate::command::args::{self, is};
 use crate::command::declare::commands;
 use crate::command::{Args, Command, CommandResult};
@@ -33,23 +32,20 @@ pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream;
         help: &[
             "STREAM key [FULL [COUNT count]]",
             "    Describes the stream. FULL adds entries, groups and consumers.",
-        ],
-        reads: Some(reads::summary);
+        ];
     "xinfo|groups", 3, Read(groups, Budgeted), [ReadOnly], "5.0.0", "O(1) per group",
         "Describe each consumer group of a stream, including its lag.",
         keys: &[at(2, &[Ro, Access])],
         arguments: &[KEY],
         history: &[("7.0.0", "Also reports `entries-read` and `lag`.")],
-        help: &["GROUPS key", "    Describes each group of the stream."],
-        reads: Some(reads::summary);
+        help: &["GROUPS key", "    Describes each group of the stream."];
     "xinfo|consumers", 4, Read(consumers, Budgeted), [ReadOnly], "5.0.0", "O(1) per consumer",
         "Describe each consumer of a group: its pending count and idle time.",
         keys: &[at(2, &[Ro, Access])],
         arguments: &[KEY, string("groupname")],
         history: &[("7.2.0", "`idle` also counts attempts; `inactive` counts from a success.")],
         tips: &["nondeterministic_output"],
-        help: &["CONSUMERS key group", "    Describes each consumer of the group."],
-        reads: Some(|it| reads::group(it, None));
+        help: &["CONSUMERS key group", "    Describes each consumer of the group."];
     "xinfo|help", 2, Read(super::help, Latest), [Loading Stale], "5.0.0", "O(1)",
         "List the subcommands of XINFO.",
         scope: Some(Slot(|_| None));

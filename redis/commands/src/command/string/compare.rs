@@ -29,8 +29,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { String, level: level::REDIS_
             string("digest").after("IFDEQ"), string("other-digest").after("IFDNE")
         ]).optional()],
         events: Some(|it| it.each_stored('g', "del")),
-        key_flags: Some(delex_key_flags),
-        reads: Some(|it| it.word(2).and_then(|_| it.all()));
+        key_flags: Some(delex_key_flags);
     "digest", 2, Read(digest, Budgeted), [ReadOnly Fast], "8.4.0", "O(N) for a string of N bytes",
         "Return the 64-bit XXH3 hash of a string in hexadecimal, or nil if the key is missing.",
         keys: &[one(&[Ro, Access])],

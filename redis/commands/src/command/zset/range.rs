@@ -165,13 +165,3 @@ fn select(
     let Some(zset) = view.open(key, rows::TYPE)? else { return Ok(Vec::new()) };
     rows::select(*view, &zset, &selection, direction, options.limit())
 }
-
-/// The members that `key start stop [option ...]` selects.
-pub(super) fn members(
-    view: &View<'_>,
-    words: &Args,
-    by: Option<By>,
-    direction: Option<Direction>,
-) -> Result<Vec<ScoredMember>, CommandError> {
-    select(view, words, &mut RangeOptions::new(by, direction))
-}

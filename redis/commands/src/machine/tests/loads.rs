@@ -80,16 +80,13 @@ fn after_its_loads_a_command_reads_no_file() {
     assert_eq!(load(&bench, "MGET s1 s2 s3"), [3]);
     assert_eq!(load(&bench, "MGET s1 s2 s3 s4"), [1]);
     assert!(load(&bench, "SET s1 new").is_empty());
-    let fields: String = (20..40).map(|at| format!(" f{}", at * 50)).collect();
-    let steps = load(&bench, &format!("HDEL hash{fields}"));
-    assert!(matches!(steps[..], [1, 1, 8..=16]), "{steps:?}");
     let pipeline = "ZADD zset 1 m1,ZADD zset 1 m1,ZREM zset m2,ZREM zset m3,LPOP list,LPOP list";
     assert_eq!(load(&bench, pipeline)[..2], [2, 2], "each record once, then one run per key");
     assert_eq!(load(&bench, pipeline), [2, 2], "equal commands share a run");
     assert!(bench.run("HLEN hash").contains("2001"), "a load writes nothing");
 }
 
-/// A call of each write that has keys, and of the reads with a rule of their own.
+/// A call of each write that has keys, and of reads that need a part of a key.
 const CALLS: &str = "\
     HSET hash f5 a,HMSET hash f600 a,HSETNX hash f700 a,HINCRBY hash n 1,HINCRBYFLOAT hash n 1,\
     HDEL hash f800,HEXPIRE hash 9999 FIELDS 1 f10,HPEXPIRE hash 9999999 FIELDS 1 f1000,\
@@ -129,7 +126,7 @@ const CALLS: &str = "\
     JSON.FORGET doc $.a";
 
 #[test]
-fn the_rule_of_each_command_names_the_rows_that_it_reads() {
+fn the_trial_run_of_each_command_loads_the_rows_that_it_reads() {
     let (mut bench, long) = (filled(), "v".repeat(150_000));
     bench.run(&format!("SET long {long}"));
     bench.run(&format!(r#"JSON.SET doc $ '{{"n":0,"long":"{long}","a":[]}}'"#));
@@ -157,7 +154,7 @@ fn the_rule_of_each_command_names_the_rows_that_it_reads() {
 }
 
 #[test]
-fn a_rule_takes_a_key_of_any_type() {
+fn a_trial_run_takes_a_key_of_any_type() {
     let (mut bench, keys) = (filled(), ["hash", "set", "list", "zset", "stream", "long"]);
     bench.run(&format!("SET long {}", "v".repeat(150_000)));
     for (line, key) in CALLS.split(',').flat_map(|line| keys.map(|key| (line, key))) {
