@@ -323,7 +323,7 @@ impl<'a> Scan<'a> {
     ) -> Option<Arc<Block>> {
         let (range, prefix) = (range.with_short_bounds()?, name.prefix.len());
         let rows = rows.iter().map(|(key, value)| (key.split_at(prefix).1, &value[..]));
-        let mut block = Block::new((&range.start, &range.end), prefix, rows);
+        let mut block = Block::new(&range.start[..]..&range.end[..], prefix, rows);
         block.tombstones = tombstones_skipped().wrapping_sub(before).try_into().unwrap_or(u32::MAX);
         let block = Arc::new(block);
         simulation::stall(Place::Range);

@@ -20,6 +20,12 @@
 //! entry is *appended*, not when it is applied. So while `serving` and `sole` hold, no other can
 //! have been elected, and every acknowledged write has been applied here: the state of the engine
 //! is the latest. With more voters the vote alone proves nothing, and reads ask the majority.
+//!
+//! # Invariants
+//!
+//! * The applied index and the applied term never decrease. Otherwise a read could miss a write
+//!   that an earlier read has seen.
+//! * A replica leads only a term above 0, which stands for none.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -236,15 +242,19 @@ impl Published {
     pub(crate) fn applied(&self, term: u64, index: u64, clock: u64) {
         self.events.step(EventKind::Applied, index, None);
         self.clock.store(clock, Ordering::Release);
-        self.applied_index.store(index, Ordering::Release);
+        let last_index = self.applied_index.swap(index, Ordering::AcqRel);
+        let last_term = self.applied_term.swap(term, Ordering::AcqRel);
+        assert!(index >= last_index, "the applied index went back from {last_index} to {index}");
+        assert!(term >= last_term, "the applied term went back from {last_term} to {term}");
         // The lock is taken for the first entry of a term only.
-        if self.applied_term.swap(term, Ordering::AcqRel) != term {
+        if last_term != term {
             self.update(|inputs| inputs.applied_term = term);
         }
     }
 
     /// Our own committed vote for `term` is durable: we lead.
     pub(crate) fn lead(&self, term: u64) {
+        assert_ne!(term, 0, "no election has term 0");
         self.own_membership.store(0, Ordering::Release);
         self.update(|inputs| inputs.leader_term = term);
     }

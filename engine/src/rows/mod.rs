@@ -47,6 +47,14 @@
 //! Single rows cannot tell what lies between them. So the table also has packed copies of key
 //! [`ranges`], for scans and for look-ups of elements.
 //!
+//! # Invariants
+//!
+//! These are asserted where they could break:
+//!
+//! * Writes are published in the order of their numbers, without a gap.
+//! * A row has the pending version of at most one batch, and stays until that batch ends.
+//! * No write-through overtakes a dirty row.
+//!
 //! # Bounds
 //!
 //! Rows that RocksDB lacks take a bounded number of bytes: beyond it, writers wait. Of the others
@@ -374,7 +382,7 @@ impl RowTable {
             self.dirty_total.fetch_add(pending.memory(), Ordering::Relaxed);
             pending.ranges.end(at);
             self.shards.at_places(pending.places(), |shard, place| {
-                let Some(row) = shard.at(place.at) else { return };
+                let row = shard.at(place.at).expect("a row stays while a batch writes it");
                 if row.family == Family::SlotStats {
                     key_counts.note(row.key(), row.newest().value());
                 }

@@ -265,7 +265,7 @@ impl RowTable {
         mut show: impl FnMut(Family, &[u8], Option<&[u8]>),
     ) {
         self.shards.at_places(pending.places(), |shard, place| {
-            let Some(row) = shard.at(place.at) else { return };
+            let row = shard.at(place.at).expect("a row stays while a batch writes it");
             show(row.family, row.key(), row.newest().value());
         });
     }

@@ -14,6 +14,11 @@
 //! Within these bounds [`super::round`] batches. A store that stands alone needs no rounds, because
 //! an entry that is not committed is with its own disk: the next one gathers until then. In both,
 //! an entry of `eager_bytes` is worth a sync of its own, and keeps the log from standing idle.
+//!
+//! # Invariant
+//!
+//! Each entry is proposed, settled and finished once, and returns the bytes that it has taken. So
+//! no count falls below zero. One that wrapped around would keep the window shut for ever.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -97,13 +102,16 @@ impl Window {
 
     /// An entry is committed, or it is over without.
     pub(super) fn settled(&self) {
-        self.unsettled.fetch_sub(1, Ordering::AcqRel);
+        let unsettled = self.unsettled.fetch_sub(1, Ordering::AcqRel);
+        assert!(unsettled > 0, "an entry was settled twice");
     }
 
     /// An entry of so many bytes is over.
     pub(super) fn finished(&self, bytes: usize) {
-        self.bytes.fetch_sub(bytes + ENTRY_OVERHEAD, Ordering::AcqRel);
-        self.in_flight.fetch_sub(1, Ordering::AcqRel);
+        let held = self.bytes.fetch_sub(bytes + ENTRY_OVERHEAD, Ordering::AcqRel);
+        let in_flight = self.in_flight.fetch_sub(1, Ordering::AcqRel);
+        assert!(in_flight > 0, "an entry has finished twice");
+        assert!(held >= bytes + ENTRY_OVERHEAD, "an entry returns more bytes than it has taken");
         self.ended.notify_waiters();
     }
 

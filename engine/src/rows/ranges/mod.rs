@@ -337,7 +337,7 @@ impl RowTable {
             shard.edit(name, |set, retired| {
                 if is_new {
                     let all = (name.prefix, &prefix_end(name.prefix)[..]);
-                    let block = Block::new(all, name.prefix.len(), std::iter::empty());
+                    let block = Block::new(all.0..all.1, name.prefix.len(), std::iter::empty());
                     set.add(Arc::new(block), stamp.clone());
                 }
                 is_copied = set.write(row, stamp, retired);

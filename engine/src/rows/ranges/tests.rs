@@ -17,7 +17,7 @@ fn commit(table: &RowTable, key: &[u8]) {
 
 /// Adds a range without rows.
 fn add(table: &RowTable, survey: &Survey<'_>, start: &[u8], end: &[u8]) {
-    let block = Arc::new(Block::new((start, end), 0, std::iter::empty()));
+    let block = Arc::new(Block::new(start..end, 0, std::iter::empty()));
     table.add_range(survey, table.set_of(FAMILY, start), &block);
 }
 
