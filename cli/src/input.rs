@@ -3,7 +3,6 @@
 //! No error in this module contains a secret.
 
 use std::ffi::{OsStr, OsString};
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -108,19 +107,12 @@ pub(crate) fn check_variable(name: &str, secret: &str, file_flag: &str) -> Resul
     })
 }
 
-/// Reads a text file of at most 1 MiB that a user has named, without its byte order mark.
+/// Reads a text file of at most 1 MiB that a user has named.
 ///
 /// # Errors
 /// Why it cannot be read.
 pub fn read_small_file(path: &Path) -> Result<String, String> {
-    let file = std::fs::File::open(expand_home(path)).map_err(|why| why.to_string())?;
-    let (mut bounded, mut bytes) = (file.take(MAX_CONFIG_BYTES + 1), Vec::new());
-    bounded.read_to_end(&mut bytes).map_err(|why| why.to_string())?;
-    if bounded.limit() == 0 {
-        return Err("the file is larger than the limit of 1 MiB".into());
-    }
-    let text = std::str::from_utf8(&bytes).map_err(|_| "the file is not UTF-8 text")?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    neokv_options::read_text_file(path, MAX_CONFIG_BYTES).map_err(|why| why.to_string())
 }
 
 /// Keeps a stray word out of a usage error: in `--cluster-secret open sesame`, it is half of the

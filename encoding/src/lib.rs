@@ -44,7 +44,7 @@
 //! | [`level`] | what may be written while releases are mixed |
 //! | [`hlc`] | the clock that apply sees |
 //! | [`proto`] | messages inside log entries |
-//! | `layout` | how a format is written down once, and read by server and tools |
+//! | [`layout`] | how a format is written down once, and read by server and tools |
 //! | [`double`] | scores, in keys and in values |
 //! | [`v1`] | the older format of strings |
 //! | `side` | what a collection stores besides its elements |
@@ -109,7 +109,7 @@ pub mod hlc;
 pub mod identity;
 pub mod journal;
 pub mod key;
-mod layout;
+pub mod layout;
 pub mod level;
 pub mod lineage;
 pub mod marker;

@@ -165,6 +165,19 @@ pub struct Descriptor {
 }
 
 impl Descriptor {
+    /// The Region that a cluster begins with: Region 1 over all slots, with a voter on each of
+    /// these stores. Each peer has the id of its store.
+    pub fn first(stores: &[u64]) -> Descriptor {
+        let voter = |store: &u64| Peer { id: *store, store: *store, role: raft::PeerRole::Voter };
+        Descriptor {
+            id: 1,
+            slots: SlotRange::ALL,
+            epoch: Epoch { version: 1, conf_ver: 1 },
+            peers: stores.iter().map(voter).collect(),
+            state: RegionState::Normal,
+        }
+    }
+
     /// Whether this Region proves that `other` no longer exists.
     ///
     /// A Region keeps its first slot for life: a split gives the upper slots away, and a merge adds

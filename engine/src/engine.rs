@@ -86,7 +86,20 @@ pub(crate) enum Mode {
     Secondary { copies: Mutex<PathBuf> },
 }
 
-/// One open store. Clones share it; the last one closes it.
+/// One open store. Clones share it, also between threads; the last one closes it.
+///
+/// ```
+/// use neokv_engine::{Engine, Family, Options};
+///
+/// # let dir = tempfile::tempdir()?;
+/// let engine = Engine::open(dir.path(), &Options::default())?;
+/// engine.put(Family::Metadata, "earth", "1 moon")?;
+/// drop(engine);
+///
+/// let engine = Engine::open(dir.path(), &Options::default())?;
+/// assert_eq!(engine.get(Family::Metadata, b"earth")?.as_deref(), Some(&b"1 moon"[..]));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone)]
 pub struct Engine(pub(crate) Arc<Handle>);
 
@@ -190,6 +203,38 @@ impl Engine {
         Ok(found)
     }
 
+    /// Sets `key` to `value`, and returns when that is on the disk. Any number of threads may do so
+    /// at once, and then share their syncs. Others may read the value before the call returns.
+    ///
+    /// # Errors
+    /// As for [`Engine::write`].
+    pub fn put(
+        &self,
+        family: Family,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> Result<()> {
+        let mut batch = self.log_batch();
+        batch.put(family, key, value);
+        self.write_and_sync(batch)
+    }
+
+    /// Removes `key` in the same way; nothing happens if it is absent.
+    ///
+    /// # Errors
+    /// As for [`Engine::write`].
+    pub fn delete(&self, family: Family, key: impl AsRef<[u8]>) -> Result<()> {
+        let mut batch = self.log_batch();
+        batch.delete(family, key);
+        self.write_and_sync(batch)
+    }
+
+    /// A synced write would keep other writes and new snapshots waiting during its sync.
+    fn write_and_sync(&self, batch: LogBatch) -> Result<()> {
+        self.write_log(batch, Durability::Buffered)?;
+        self.sync()
+    }
+
     /// The value of `key` in RocksDB: without what is not written behind yet.
     ///
     /// # Errors
@@ -216,12 +261,12 @@ impl Engine {
         BudgetedRead::new(self.snapshot(), budget, tier)
     }
 
-    /// An empty batch whose reads see its own writes.
+    /// An empty batch whose reads see its own writes. [`Engine::write`] commits it.
     pub fn batch(&self) -> Batch<'_> {
         Batch::new(&self.0.db, &self.0.reads, &self.0.rows, &self.0.readers)
     }
 
-    /// An empty batch without an index.
+    /// An empty batch that cannot be read. [`Engine::write_log`] commits it.
     pub fn log_batch(&self) -> LogBatch {
         LogBatch::new(Arc::clone(&self.0.db))
     }
@@ -241,6 +286,7 @@ impl Engine {
 
     /// Writes batches of which none depends on another: all of them or nothing.
     fn write_all(&self, mut batches: Vec<Batch<'_>>, durability: Durability) -> Result<()> {
+        refuse_reserved(batches.iter().any(|batch| batch.has_reserved_key))?;
         let _tracked = TrackedWrites::take(&self.0.rows, &mut batches);
         let (mut records, mut changed) = (WriteBatch::default(), Direct::default());
         batches.iter().for_each(|batch| batch.add_records(&mut records, &mut changed));
@@ -305,12 +351,12 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes a batch of the log writer, or of whoever changes a Region: all of it or nothing, as
-    /// one record of the write-ahead log.
+    /// Writes a [`LogBatch`]: all of it or nothing, as one record of the write-ahead log.
     ///
     /// # Errors
     /// The batch may or may not have been written. [`EngineError::action`] says whether to go on.
     pub fn write_log(&self, batch: LogBatch, durability: Durability) -> Result<()> {
+        refuse_reserved(batch.has_reserved_key)?;
         self.write_past(batch.raw, &batch.changed, Vec::new(), durability)
     }
 
@@ -409,6 +455,15 @@ impl Engine {
             self.0.health.fail(error);
         }
     }
+}
+
+/// No range would have such a row, so no scan would show it.
+fn refuse_reserved(has_reserved_key: bool) -> Result<()> {
+    if has_reserved_key {
+        let detail = "a key must not begin with 32 bytes of 0xff; nothing was written".into();
+        return Err(EngineError::Invalid { detail });
+    }
+    Ok(())
 }
 
 impl std::fmt::Debug for Engine {

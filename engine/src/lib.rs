@@ -37,7 +37,7 @@
 //! | `error`, `options`, `range`, `per_family` | what every other module speaks of |
 //! | `simulation` | what a simulation controls |
 //! | `reserve`, `ballast`, `steps` | how the free space is shared out, and compactions that fit it |
-//! | [`histogram`] | latency distributions |
+//! | [`histogram`], `token_bucket` | latency distributions, and limits on rates |
 //! | `level0`, [`families`], `db` | RocksDB, opened and tuned |
 //! | `permissions` | who may read a store's files |
 //! | [`staging`] | a store that is being restored |
@@ -146,6 +146,7 @@ mod stats;
 mod steps;
 mod stored;
 mod synced;
+mod token_bucket;
 pub mod transfer;
 pub mod wal;
 
@@ -154,7 +155,7 @@ pub use budget::{ReadBudget, Tier};
 pub use budgeted_read::BudgetedRead;
 pub use cached_read::CachedRead;
 pub use copy::copy_stopped;
-pub use cursor::Cursor;
+pub use cursor::{Cursor, Iter};
 pub use deleted::tombstones_skipped;
 pub use digest::{Digest, FrozenEngine};
 pub use engine::{Durability, Engine};
@@ -176,3 +177,4 @@ pub use snapshot::Snapshot;
 pub use space::Space;
 pub use stats::{EngineStats, FamilyStats};
 pub use synced::SyncedSequence;
+pub use token_bucket::TokenBucket;

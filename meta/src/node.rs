@@ -49,7 +49,7 @@ use crate::client::{Client, is_loopback};
 use crate::config::{Config, bootstrap};
 use crate::decide::levels;
 use crate::machine::MetaMachine;
-use crate::measure::Export;
+use crate::observe::Export;
 use crate::observe::health;
 use crate::observe::process::ThisProcess;
 use crate::observe::troubles::{self, Troubles};

@@ -66,7 +66,7 @@
 //! | `flow` | the rate at which writes are admitted |
 //! | `loader` | bringing the rows of commands into memory |
 //! | `attachments` | what the evaluator must know of the clients of commands |
-//! | `machine`, `evaluator` | the seams to the state machine |
+//! | `machine`, `evaluator`, `check` | the seams to the state machine |
 //! | `runtime` | the tasks, timers and channels that openraft runs on |
 //! | `types` | openraft's types, and the bridge to stored ones |
 //! | `ranges`, `records` | arithmetic on key ranges, the records of Regions |
@@ -105,6 +105,7 @@ mod attachments;
 mod backoff;
 mod blocking;
 mod changes;
+mod check;
 mod clock;
 mod config;
 pub(crate) mod digest;
@@ -151,6 +152,7 @@ pub use attachments::Attachments;
 pub use backoff::Backoff;
 pub use blocking::{block_on, delay_at, spawn_blocking};
 pub use changes::{ChangeFeed, DataChange};
+pub use check::{CheckError, check_machine};
 pub use clock::{Clock, SystemTimeSource, TimeSource};
 pub use config::{Config, Execution, FatalError, FatalHook, SyncMode};
 pub use error::{Action, ProposeError, ReadError, StoreError};

@@ -1,10 +1,8 @@
 //! What the tests inside this crate share: an engine in a folder of its own, a Region over all
 //! slots, a state machine that carries out nothing, and a recorder of metrics.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use ::metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::slot_bounds;
@@ -139,42 +137,4 @@ pub(crate) fn applier_by(
         apply_bytes: 1 << 20,
     };
     Arc::new(Applier::new(parts, applied))
-}
-
-/// Counts what one counter is told; panics where a gauge is set, if it is told to.
-pub(crate) struct Counted {
-    name: &'static str,
-    pub(crate) count: Arc<AtomicU64>,
-    pub(crate) broken: AtomicBool,
-}
-
-impl Counted {
-    pub(crate) fn new(name: &'static str) -> Counted {
-        Counted { name, count: Arc::default(), broken: AtomicBool::new(false) }
-    }
-}
-
-impl Recorder for Counted {
-    fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
-
-    fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
-
-    fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
-
-    fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        if key.name() == self.name {
-            Counter::from_arc(Arc::clone(&self.count))
-        } else {
-            Counter::noop()
-        }
-    }
-
-    fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {
-        assert!(!self.broken.load(Ordering::SeqCst), "told to");
-        Gauge::noop()
-    }
-
-    fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
-        Histogram::noop()
-    }
 }

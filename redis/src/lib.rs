@@ -38,6 +38,7 @@
 //! | [`server`] | sockets: from bytes to commands, and the way of these to their leaders |
 //! | [`node`] | all of them together, opened and stopped in order; expiry and metrics |
 //! | [`cluster`] | a node that is one store of several |
+//! | `database` | a node inside another program |
 //! | [`programs`] | `neokv` and `neostore`, from the command line to the exit code |
 //!
 //! Commands know neither the server nor the node: what they see is a [`View`](keyspace::View), a
@@ -56,6 +57,7 @@ pub mod cluster;
 #[doc(hidden)]
 pub mod command;
 pub mod config;
+mod database;
 #[doc(hidden)]
 pub mod evaluate;
 pub mod node;
@@ -73,6 +75,9 @@ pub mod state;
 
 #[doc(hidden)]
 pub use neokv_commands::{error, keyspace, machine, namespace, number, stable_hash};
+
+pub use database::{Connection, Database, DatabaseError};
+pub use neokv_resp::client::Value;
 
 #[cfg(test)]
 pub(crate) mod testing;

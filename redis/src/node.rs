@@ -206,7 +206,6 @@ impl Node {
             let facts = watch::Sender::default();
             sample(Arc::clone(context), &facts).await;
             let export = metrics::scrape::export(context, facts.subscribe());
-            observe::expose_metrics(|| {});
             self.sampler = Some(task::spawn(keep_sampling(Arc::clone(context), facts, export)));
         }
         if context.store.config().stands_alone {
@@ -263,6 +262,11 @@ impl Node {
         let described = Arc::downgrade(&self.context);
         let info = move || described.upgrade().map(|it| info::for_bundle(&*it)).unwrap_or_default();
         self.context.store.inspection(Some(context)).with_process(ThisProcess(info))
+    }
+
+    /// The server, while it serves.
+    pub(crate) fn server(&self) -> Option<&Server> {
+        self.server.as_ref()
     }
 
     /// Where clients come to, while it serves.
@@ -457,7 +461,7 @@ async fn flush(engine: Engine) {
 async fn keep_sampling(
     context: Arc<Context>,
     facts: watch::Sender<Facts>,
-    _export: neokv_meta::measure::Export,
+    _export: observe::Export,
 ) {
     loop {
         tokio::time::sleep(SAMPLE).await;

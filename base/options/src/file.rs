@@ -10,10 +10,9 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::path::{ReadError, read_text};
+use crate::text::{TextError, read_text_file};
 
 /// Maximum size of a configuration file: 1 MiB.
 pub const MAX_CONFIG_BYTES: u64 = 1 << 20;
@@ -32,15 +31,9 @@ const COLUMNS: usize = 100;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FileError {
-    /// The file cannot be opened or read.
-    #[error("{0}")]
-    Io(io::Error),
-    /// The file is larger than [`MAX_CONFIG_BYTES`].
-    #[error("the file is larger than the limit of 1 MiB")]
-    TooLarge,
-    /// The file is not UTF-8.
-    #[error("the file is not UTF-8 text")]
-    NotUtf8,
+    /// The file is unreadable, larger than [`MAX_CONFIG_BYTES`], or no text.
+    #[error(transparent)]
+    Text(#[from] TextError),
     /// The file is not TOML.
     #[error("invalid TOML at line {line}, column {column}: {message}")]
     Syntax {
@@ -75,11 +68,7 @@ impl ConfigFile {
     /// # Errors
     /// The file is unreadable, too large or not TOML.
     pub fn read(path: &Path) -> Result<ConfigFile, FileError> {
-        let text = read_text(path, MAX_CONFIG_BYTES).map_err(|error| match error {
-            ReadError::Io(error) => FileError::Io(error),
-            ReadError::TooLarge => FileError::TooLarge,
-            ReadError::NotUtf8 => FileError::NotUtf8,
-        })?;
+        let text = read_text_file(path, MAX_CONFIG_BYTES)?;
         let table = text.parse::<toml::Table>().map_err(|error| syntax_error(&text, &error))?;
         let mut file = ConfigFile { path: path.to_owned(), ..ConfigFile::default() };
         flatten("", &table, &mut file)?;

@@ -12,7 +12,7 @@ use std::path::Path;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use crate::path::{BOM, ReadError, read_text};
+use crate::text::{BOM, TextError, read_text_file};
 
 /// Maximum size of a password file: 64 KiB.
 pub const MAX_SECRET_BYTES: u64 = 64 << 10;
@@ -26,12 +26,9 @@ pub enum SecretError {
     /// The file cannot be opened or read.
     #[error("failed to read the file: {0}")]
     Io(io::Error),
-    /// The file is larger than [`MAX_SECRET_BYTES`].
-    #[error("the file is larger than the limit of 64 KiB")]
-    TooLarge,
-    /// The file is not UTF-8.
-    #[error("the file is not UTF-8 text")]
-    NotUtf8,
+    /// The file is larger than [`MAX_SECRET_BYTES`], or no text.
+    #[error(transparent)]
+    Text(TextError),
     /// The file is empty or blank. Accepting it would turn authentication off.
     #[error("the file is empty")]
     Empty,
@@ -56,7 +53,7 @@ pub enum SecretError {
 /// blank lines. Spaces on the line itself are part of the secret.
 ///
 /// # Errors
-/// The file is unreadable, too large, not UTF-8, blank, or has more than one line of text.
+/// The file is unreadable, too large, no text, blank, or has more than one line of text.
 pub fn read_secret(path: &Path) -> Result<String, SecretError> {
     match read_secret_pair(path) {
         Ok((secret, None)) => Ok(secret),
@@ -71,12 +68,11 @@ pub fn read_secret(path: &Path) -> Result<String, SecretError> {
 /// secret that servers accept.
 ///
 /// # Errors
-/// The file is unreadable, too large, not UTF-8, blank, or has a comment or more than two lines.
+/// The file is unreadable, too large, no text, blank, or has a comment or more than two lines.
 pub fn read_secret_pair(path: &Path) -> Result<(String, Option<String>), SecretError> {
-    let text = read_text(path, MAX_SECRET_BYTES).map_err(|error| match error {
-        ReadError::Io(error) => SecretError::Io(error),
-        ReadError::TooLarge => SecretError::TooLarge,
-        ReadError::NotUtf8 => SecretError::NotUtf8,
+    let text = read_text_file(path, MAX_SECRET_BYTES).map_err(|error| match error {
+        TextError::Io(error) => SecretError::Io(error),
+        other => SecretError::Text(other),
     })?;
     let mut lines = text.split(LINE_ENDINGS).filter(|line| !line.trim().is_empty());
     let secret = lines.next().ok_or(SecretError::Empty)?;

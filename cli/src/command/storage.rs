@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use neokv_encoding::explain;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, slot_prefix};
-use neokv_engine::wal::dump;
+use neokv_engine::recovery::wal::dump;
 use neokv_inspect::key_list::Part;
 use neokv_inspect::server::Server;
 use neokv_inspect::storage::{self, SstFile};

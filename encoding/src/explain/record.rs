@@ -17,8 +17,8 @@ pub(super) struct Format {
     pub why: &'static str,
 }
 
-/// Notes every field that a reader reads, as a span.
-pub(super) struct Recorder {
+/// The [`Trace`] that notes every field that a reader reads, as a span.
+pub struct Recorder {
     root: Span,
     /// The groups that were opened and not closed yet, the outermost first. A new span goes into
     /// the last of them, or into the root.

@@ -147,10 +147,7 @@ pub fn put_metadata(namespace: u32, key: &[u8], out: &mut Vec<u8>) {
     put_metadata_key(slot::slot_of(key), namespace, key, out);
 }
 
-#[expect(
-    clippy::expect_used,
-    reason = "no request is longer than 512 MiB, so no key of four gigabytes gets here"
-)]
+/// No request is longer than 512 MiB, so no key of four gigabytes gets here.
 fn key_length(key: &[u8]) -> u32 {
     u32::try_from(key.len()).expect("a user key must be shorter than 4 GiB")
 }

@@ -1,22 +1,27 @@
 //! How a format is written down once and used twice.
 //!
-//! Each format has one `read` function over a [`Reader`]. The server runs it with the trace
-//! [`Off`], which compiles to plain slicing. [`crate::explain`] runs the *same* function with a
-//! trace that notes the range, name and meaning of every field on the way. So an explanation cannot
-//! drift from what the server does: there is no second description of the bytes.
+//! Each format has one `read` function over a [`Reader`]. [`decode`] runs it with the trace
+//! [`Off`], which compiles to plain slicing. [`explain::layout`](crate::explain::layout) runs the
+//! *same* function with a trace that notes the range, name and meaning of every field. So an
+//! explanation cannot drift from the decoder: there is no second description of the bytes.
 //!
-//! ```text
-//! fn read<T: Trace>(r: &mut Reader<'_, T>) -> Result<ExpireKey> {
-//!     // Off: reads two bytes. On: notes the span 0..2 "slot" and its reason as well.
-//!     let slot = r.u16(SLOT)?;
-//!     let expire_ms = r.u64(EXPIRE_MS)?;
-//!     ...
+//! ```
+//! use neokv_encoding::layout::{self, Field, Reader, Result, Trace};
+//!
+//! const LENGTH: &Field = &Field::new("length", "tells where the name ends");
+//! const NAME: &Field = &Field::new("name", "any bytes");
+//!
+//! fn read<'a, T: Trace>(r: &mut Reader<'a, T>) -> Result<&'a [u8]> {
+//!     let length = r.u8(LENGTH)?;
+//!     r.bytes(NAME, length.into())
 //! }
+//!
+//! assert_eq!(layout::decode(b"\x03Ada", "name", read), Ok(&b"Ada"[..]));
+//! let explained = neokv_encoding::explain::layout(b"\x09Ada", "name", read);
+//! assert_eq!(explained.problems().count(), 1);
 //! ```
 //!
-//! A [`Field`] tells a person about one field. Its `evidence` says how many bits a value adds for
-//! this format (a version byte of 1 adds 6, a plausible date 20); [`crate::explain::guess`] adds
-//! them up. What formats share of this is in [`evidence`] and [`show`].
+//! Numbers are big-endian. An encoder is ordinary code that appends `to_be_bytes`.
 
 pub(crate) mod evidence;
 pub(crate) mod show;
@@ -28,21 +33,22 @@ use crate::error::DecodeError;
 pub(crate) const COUNTER_LIMIT: u64 = 1 << 63;
 
 /// Result of reading a field or a format.
-pub(crate) type Result<T> = std::result::Result<T, DecodeError>;
+pub type Result<T> = std::result::Result<T, DecodeError>;
 
 /// What is known about one field of a format.
 #[derive(Debug)]
-pub(crate) struct Field {
+pub struct Field {
     /// Name as errors and explanations print it.
     pub name: &'static str,
     /// Why the field is there, or why it is encoded this way.
     pub why: &'static str,
     /// Prints a number of this field.
     pub show: fn(u64) -> String,
-    /// Evidence in bits that this number adds for the format.
-    pub evidence: fn(u64) -> i32,
+    /// Evidence in bits that this number adds for the format: a version byte of 1 adds 6, and a
+    /// plausible date 20. [`crate::explain::guess()`] adds them up.
+    pub(crate) evidence: fn(u64) -> i32,
     /// Prost message that the bytes of this field hold, by its name in `proto/neokv.proto`.
-    pub message: Option<&'static str>,
+    pub(crate) message: Option<&'static str>,
 }
 
 impl Field {
@@ -57,12 +63,12 @@ impl Field {
     }
 
     /// Takes the evidence of numbers from `evidence` instead.
-    pub const fn evidence(self, evidence: fn(u64) -> i32) -> Field {
+    pub(crate) const fn evidence(self, evidence: fn(u64) -> i32) -> Field {
         Field { evidence, ..self }
     }
 
     /// Says which message the bytes hold.
-    pub const fn message(self, name: &'static str) -> Field {
+    pub(crate) const fn message(self, name: &'static str) -> Field {
         Field { message: Some(name), ..self }
     }
 }
@@ -77,7 +83,7 @@ fn nothing(_: u64) -> i32 {
 
 /// A field's content, as handed to the trace.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Content<'a> {
+pub enum Content<'a> {
     /// An unsigned number of one to eight bytes.
     Number(u64),
     /// Raw bytes.
@@ -85,7 +91,7 @@ pub(crate) enum Content<'a> {
 }
 
 /// Is told by a [`Reader`] what it reads. Positions are byte offsets from the reader's start.
-pub(crate) trait Trace {
+pub trait Trace {
     /// A field was read; it ends at `end` and is `len` bytes long.
     fn leaf(&mut self, field: &'static Field, end: usize, len: usize, content: Content<'_>);
     /// A field of `need` bytes was wanted and only `left` are there, to the end of the bytes at
@@ -97,8 +103,8 @@ pub(crate) trait Trace {
     fn close(&mut self, at: usize);
 }
 
-/// The trace of the server: it does nothing, and compiles to nothing.
-pub(crate) struct Off;
+/// The trace of a decoder: it does nothing, and compiles to nothing.
+pub struct Off;
 
 impl Trace for Off {
     fn leaf(&mut self, _: &'static Field, _: usize, _: usize, _: Content<'_>) {}
@@ -109,14 +115,17 @@ impl Trace for Off {
 
 /// Reads fields from the front of borrowed bytes. Invariant: `rest` is a suffix of the `total`
 /// bytes it started with.
-pub(crate) struct Reader<'a, T> {
+pub struct Reader<'a, T> {
     rest: &'a [u8],
     total: usize,
     trace: T,
 }
 
-/// Reads one whole format with the server's trace: `read`, and then nothing may be left.
-pub(crate) fn decode<'a, X>(
+/// Reads one whole format with the trace [`Off`]. `what` is its name in errors.
+///
+/// # Errors
+/// `read` refuses the bytes, or leaves some over.
+pub fn decode<'a, X>(
     bytes: &'a [u8],
     what: &'static str,
     read: impl FnOnce(&mut Reader<'a, Off>) -> Result<X>,
@@ -160,7 +169,7 @@ impl<'a, T: Trace> Reader<'a, T> {
     number!(u64, u64, 8);
 
     /// Reads a number that grows by small steps, so that what follows it can be computed: it is
-    /// below [`COUNTER_LIMIT`].
+    /// below 2^63.
     #[inline]
     pub fn counter(&mut self, field: &'static Field) -> Result<u64> {
         let value = self.u64(field)?;

@@ -218,10 +218,7 @@ fn boolean(code: u8) -> Option<bool> {
     }
 }
 
-#[expect(
-    clippy::expect_used,
-    reason = "a Region has a handful of peers, and ids of four billion would not fit in memory"
-)]
+/// A Region has a handful of peers, and ids of four billion would not fit in memory.
 pub(crate) fn count(len: usize) -> u32 {
     u32::try_from(len).expect("the item count must fit in 32 bits")
 }

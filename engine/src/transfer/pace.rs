@@ -1,17 +1,12 @@
 //! How fast everything together may read that goes through much data in the background.
-//!
-//! A [`Pace`] is a token bucket, kept as one instant: the time at which everything that was taken
-//! from it so far would have passed at the given rate. Whoever takes more moves this instant on and
-//! sleeps until it. An instant in the past means that nothing passed for a while; at most
-//! [`BURST`] of that time is still worth something.
 
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use crate::token_bucket::{TokenBucket, nanos};
 
-/// The unused time that may be made up for.
-const BURST: Duration = Duration::from_millis(100);
+/// Nanoseconds of unused time that may be made up for.
+const BURST: u64 = 100_000_000;
 
 /// Longest time that one step should sleep, so that a slow export still ends soon after it is told
 /// to. A row that is larger than a step takes as long as it takes.
@@ -20,20 +15,18 @@ const STEPS_PER_SECOND: u64 = 10;
 /// Largest step in bytes.
 const LARGEST_STEP: u64 = 256 << 10;
 
-const NANOS_PER_SECOND: u128 = 1_000_000_000;
-
 /// A rate in bytes per second that any number of readers share.
 #[derive(Debug)]
 pub struct Pace {
     rate: Option<NonZeroU64>,
-    /// When everything that was taken has passed.
-    passed: Mutex<Instant>,
+    began: Instant,
+    bucket: TokenBucket<BURST>,
 }
 
 impl Pace {
     /// At most this many bytes of keys and values per second; `None` for as fast as it goes.
     pub fn new(bytes_per_second: Option<NonZeroU64>) -> Pace {
-        Pace { rate: bytes_per_second, passed: Mutex::new(Instant::now()) }
+        Pace { rate: bytes_per_second, began: Instant::now(), bucket: TokenBucket::default() }
     }
 
     /// How many bytes to gather before [`Pace::wait_for`] is worth a call.
@@ -52,14 +45,9 @@ impl Pace {
 
     /// Takes `bytes` at the time `now`: how long to wait for them.
     fn take(&self, now: Instant, bytes: u64) -> Duration {
-        let Some(rate) = self.rate else { return Duration::ZERO };
-        let nanos = u128::from(bytes) * NANOS_PER_SECOND / u128::from(rate.get());
-        let needed = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
-        let mut passed = self.passed.lock();
-        let from = now.checked_sub(BURST).map_or(*passed, |earliest| earliest.max(*passed));
-        // A time beyond the end of the clock never comes: nothing is left to add up.
-        *passed = from.checked_add(needed).unwrap_or(from);
-        passed.saturating_duration_since(now)
+        let now = nanos(now - self.began);
+        self.bucket.take(now, self.rate.map_or(0, NonZeroU64::get), bytes);
+        self.bucket.debt(now)
     }
 }
 
@@ -69,7 +57,7 @@ mod tests {
 
     fn pace(rate: u64) -> (Pace, Instant) {
         let pace = Pace::new(NonZeroU64::new(rate));
-        let began = *pace.passed.lock();
+        let began = pace.began;
         (pace, began)
     }
 

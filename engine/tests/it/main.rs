@@ -4,6 +4,8 @@
 #[cfg(test)]
 mod admission;
 #[cfg(test)]
+mod any_keys;
+#[cfg(test)]
 mod batches;
 #[cfg(test)]
 mod budgeted_reads;

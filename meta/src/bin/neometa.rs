@@ -16,7 +16,6 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metrics_exporter_prometheus::PrometheusBuilder;
 use neokv_meta::config::{self, Config, Request};
 use neokv_meta::node::Node;
 use neokv_meta::observe::{self, health, logging};
@@ -56,7 +55,7 @@ fn main() -> ExitCode {
         tracing::warn!("{warning}");
     }
     if let Some(address) = config.metrics_bind.0
-        && let Err(why) = observe::serve(address, PrometheusBuilder::new())
+        && let Err(why) = observe::serve(address)
     {
         eprintln!("cannot serve metrics on {address}: {why}");
         return ExitCode::from(CANNOT_OPEN);
@@ -114,7 +113,6 @@ async fn run(config: Config) -> u8 {
             return CANNOT_OPEN;
         }
     }
-    observe::expose_metrics(|| {});
     let code = tokio::select! {
         () = signals.stop() => 0,
         why = node.failed() => {

@@ -186,5 +186,5 @@ pub fn page<M: StateMachine>(
         importing_namespaces: catalog.importing().len(),
         certificates: certificates.expiries(),
     };
-    table::render(METRICS, &facts)
+    table::render(neokv_raftstore::metrics::METRICS, &()) + &table::render(METRICS, &facts)
 }

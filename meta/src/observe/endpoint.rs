@@ -11,7 +11,7 @@
 //! soon, and further ones wait in the operating system's queue.
 
 use std::convert::Infallible;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -20,41 +20,31 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::service::service_fn;
 use hyper::{Method, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 use super::health::{Probes, Reason};
 
-type Refresh = Box<dyn Fn() + Send + Sync>;
-type Appendix = Box<dyn Fn(&mut String) + Send + Sync>;
+/// Renders every metric.
+pub(super) type Page = Box<dyn Fn() -> String + Send>;
 
 /// The sources of the endpoint's answers.
 pub(super) struct Pages {
-    recorder: PrometheusHandle,
     probes: &'static Probes,
-    /// Updates gauges before a scrape. Unset while the server starts.
-    pub(super) refresh: OnceLock<Refresh>,
-    /// Appends series that the recorder does not hold.
-    pub(super) appendix: parking_lot::Mutex<Option<Appendix>>,
+    /// `None` while the server starts or stops.
+    pub(super) metrics: parking_lot::Mutex<Option<Page>>,
     /// Held while a scrape is rendered, so that abandoned scrapes do not queue up.
     rendering: Arc<Semaphore>,
 }
 
 impl Pages {
-    pub(super) fn new(recorder: PrometheusHandle, probes: &'static Probes) -> Pages {
-        let (refresh, appendix) = Default::default();
-        Pages { recorder, probes, refresh, appendix, rendering: Arc::new(Semaphore::new(1)) }
+    pub(super) fn new(probes: &'static Probes) -> Pages {
+        Pages { probes, metrics: Default::default(), rendering: Arc::new(Semaphore::new(1)) }
     }
 
     /// Every metric, once the server has started.
     pub(super) fn metrics(&self) -> Option<String> {
-        self.refresh.get()?();
-        let mut text = self.recorder.render();
-        if let Some(append) = &*self.appendix.lock() {
-            append(&mut text);
-        }
-        Some(text)
+        self.metrics.lock().as_ref().map(|page| page())
     }
 
     /// Renders the metrics on another thread, so that probes do not wait for it.
@@ -154,7 +144,6 @@ fn verdict(reasons: &[Reason]) -> (StatusCode, String) {
 
 #[cfg(test)]
 mod tests {
-    use metrics_exporter_prometheus::PrometheusBuilder;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
@@ -162,16 +151,14 @@ mod tests {
     /// The endpoint of a server that has started, with one metric, and its port.
     async fn start(limits: EndpointLimits) -> u16 {
         let (port, pages) = starting(limits).await;
-        pages.refresh.get_or_init(|| Box::new(|| {}));
+        *pages.metrics.lock() = Some(Box::new(|| "answers_total 42\n".into()));
         port
     }
 
     async fn starting(limits: EndpointLimits) -> (u16, Arc<Pages>) {
-        let recorder = PrometheusBuilder::new().build_recorder();
-        metrics::with_local_recorder(&recorder, || metrics::counter!("answers_total").absolute(42));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let pages = Arc::new(Pages::new(recorder.handle(), Box::leak(Box::new(Probes::new()))));
+        let pages = Arc::new(Pages::new(Box::leak(Box::new(Probes::new()))));
         tokio::spawn(answer_all(listener, Arc::clone(&pages), limits));
         (port, pages)
     }

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! serve            /livez 200     /readyz 503 "starting"    /metrics 503
-//! expose_metrics                                            /metrics 200
+//! Export::start                                             /metrics 200
 //! health::report                  /readyz as the server says
 //! ```
 //!
-//! A process has one endpoint, as it has one recorder. The endpoint has its own thread, so that it
-//! answers while the replay of a long log keeps the others busy.
+//! A process has one endpoint. It has its own thread, so that it answers while the replay of a long
+//! log keeps the others busy.
 
 mod endpoint;
 pub mod health;
@@ -18,28 +18,24 @@ pub mod troubles;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use metrics_exporter_prometheus::PrometheusBuilder;
-
-use self::endpoint::{EndpointLimits, Pages};
-
-/// How often the recorder folds the values of distributions, which would pile up between scrapes.
-const UPKEEP: Duration = Duration::from_secs(5);
+use self::endpoint::{EndpointLimits, Page, Pages};
 
 /// The endpoint of this process, with the address that [`serve`] was given.
 static ENDPOINT: OnceLock<(SocketAddr, Arc<Pages>)> = OnceLock::new();
 
-/// Opens the endpoint and installs the process's recorder. Both last until the process exits.
+/// Opens the endpoint, which lasts until the process exits.
 ///
 /// # Errors
-/// The reason: the address is in use or not local, or a recorder is already installed.
-pub fn serve(address: SocketAddr, recorder: PrometheusBuilder) -> Result<(), String> {
+/// The reason: the address is in use or not local, or the process has an endpoint already.
+pub fn serve(address: SocketAddr) -> Result<(), String> {
+    if let Some(open) = self::address() {
+        return Err(format!("this process already serves metrics on {open}"));
+    }
     let text = |error: std::io::Error| error.to_string();
     let listener = TcpListener::bind(address).map_err(text)?;
     listener.set_nonblocking(true).map_err(text)?;
-    let recorder = recorder.install_recorder().map_err(|error| error.to_string())?;
-    let pages = Arc::new(Pages::new(recorder.clone(), &health::PROCESS));
+    let pages = Arc::new(Pages::new(&health::PROCESS));
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.thread_name("metrics").max_blocking_threads(1).enable_all();
     // The runtime is moved only to its thread: dropping it in the caller's own would panic.
@@ -53,12 +49,6 @@ pub fn serve(address: SocketAddr, recorder: PrometheusBuilder) -> Result<(), Str
         });
         let _received = sender.send(opened.as_ref().map(drop).map_err(ToString::to_string));
         let Ok((runtime, listener)) = opened else { return };
-        runtime.spawn(async move {
-            loop {
-                tokio::time::sleep(UPKEEP).await;
-                recorder.run_upkeep();
-            }
-        });
         runtime.block_on(endpoint::answer_all(listener, served, EndpointLimits::default()));
     };
     std::thread::Builder::new().name("metrics".into()).spawn(run).map_err(text)?;
@@ -73,20 +63,30 @@ pub fn address() -> Option<SocketAddr> {
     ENDPOINT.get().map(|(address, _)| *address)
 }
 
-/// Starts to answer `/metrics`, and calls `refresh` before each scrape. It may block.
+/// Answers `/metrics` until it is dropped. The endpoint outlives a server, and must not keep its
+/// store open.
 ///
-/// Until then a scrape fails, so that no graph takes a series that is still missing for zero.
-pub fn expose_metrics(refresh: impl Fn() + Send + Sync + 'static) {
-    if let Some((_, pages)) = ENDPOINT.get() {
-        pages.refresh.get_or_init(|| Box::new(refresh));
+/// Without one a scrape fails, so that no graph takes a series that is still missing for zero.
+pub struct Export(());
+
+impl Export {
+    /// Starts to call `page` at each scrape, on a thread that may block.
+    pub fn start(page: impl Fn() -> String + Send + 'static) -> Export {
+        set_page(Some(Box::new(page)));
+        Export(())
     }
 }
 
-/// Has `text` append series to each scrape, after those of the recorder. It replaces the function
-/// of a server that ran before.
-pub fn append_to_metrics(text: impl Fn(&mut String) + Send + Sync + 'static) {
+impl Drop for Export {
+    /// Waits for a scrape in progress.
+    fn drop(&mut self) {
+        set_page(None);
+    }
+}
+
+fn set_page(page: Option<Page>) {
     if let Some((_, pages)) = ENDPOINT.get() {
-        *pages.appendix.lock() = Some(Box::new(text));
+        *pages.metrics.lock() = page;
     }
 }
 

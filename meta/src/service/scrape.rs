@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use neokv_raftstore::Store;
+use neokv_raftstore::metrics::table;
 use neokv_raftstore::transport::grpc::TlsFiles;
 
 use super::MetaService;
@@ -11,8 +12,8 @@ use crate::decide::operators;
 use crate::machine::MetaMachine;
 use crate::measure::certificates::{Certificates, Files};
 use crate::measure::cluster::{ClusterFacts, LEADER_METRICS, META_METRICS, leads};
-use crate::measure::{self, Export, server, table};
-use crate::observe;
+use crate::measure::server;
+use crate::observe::{self, Export};
 use crate::records::Records;
 
 impl MetaService {
@@ -23,7 +24,6 @@ impl MetaService {
         tls: Option<TlsFiles>,
     ) -> Option<Export> {
         observe::address()?;
-        measure::register_raft_metrics();
         let certificates = Certificates::new(vec![Files::of_cluster(tls)]);
         let (service, store) = (Arc::clone(self), store.clone());
         Some(Export::start(move || service.scrape(&store, &certificates)))

@@ -133,7 +133,7 @@ impl<M: StateMachine> Chunk<M> {
                 failure
             }
             Err(panic) => {
-                metrics::panicked();
+                metrics::PANICS.add(1);
                 let failure = format!("internal error: apply panicked: {panic}");
                 self.applier.panicked(&failure);
                 failure

@@ -307,7 +307,7 @@ impl Writer {
         let outcome = match catch(move || self.engine.write_behind(batches)) {
             Ok(outcome) => outcome.map_err(NotWritten::from),
             Err(panic) => {
-                metrics::panicked();
+                metrics::PANICS.add(1);
                 Err(NotWritten::Failed(format!("internal error: {panic}")))
             }
         };

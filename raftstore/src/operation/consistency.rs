@@ -192,12 +192,9 @@ fn next_due<M: StateMachine>(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::Ordering;
-
     use neokv_encoding::raft::PeerRole;
 
     use super::*;
-    use crate::testing::Counted;
 
     #[test]
     fn a_difference_is_counted_and_a_missing_digest_is_none() {
@@ -206,9 +203,9 @@ mod tests {
             let peer = |id| Peer { id, store: id, role: PeerRole::Voter };
             let replicas = (1..).map(peer).zip(found).collect();
             let found = Consistency { region: 1, index: 7, replicas };
-            let counted = Counted::new("neokv_raft_inconsistencies_total");
-            ::metrics::with_local_recorder(&counted, || report(&found));
-            let count = counted.count.load(Ordering::SeqCst);
+            let before = metrics::DIFFERENT.read();
+            report(&found);
+            let count = metrics::DIFFERENT.read() - before;
             assert_eq!(found.is_violated(), count == 1);
             count
         };

@@ -37,7 +37,7 @@ pub(super) fn restart_soon<M: StateMachine>(store: &Arc<Inner<M>>, region: u64) 
     let Some(tries) = store.restarts.begin(region, Instant::now()) else { return };
     let restarting = Arc::clone(store);
     task::spawn_on(&store.handle, async move {
-        metrics::restarted();
+        metrics::RESTARTS.add(1);
         match restarting.restart(region).await {
             Ok(()) => tracing::warn!(region, tries, "Region restarted after a panic"),
             Err(error) => {

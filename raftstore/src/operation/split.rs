@@ -240,7 +240,7 @@ pub(super) fn applied<M: StateMachine>(
     if let Some(region) = store.directory.get(parent) {
         region.published.events.record(EventKind::Split, split.slot.into(), Some(child));
     }
-    metrics::split();
+    metrics::SPLITS.add(1);
     let starting = Arc::clone(store);
     task::spawn_on(&store.handle, async move {
         if let Err(error) = starting.start_child(parent, child).await {

@@ -113,7 +113,7 @@ impl<M: StateMachine> Region<M> {
         let waiting = raft.wait(None);
         let purged = waiting.metrics(|metrics| reached(&metrics.purged), "purge");
         self.within("the log purge", purged).await?;
-        crate::metrics::purged();
+        crate::metrics::PURGES.add(1);
         Ok(true)
     }
 

@@ -192,7 +192,7 @@ impl<M: StateMachine> Region<M> {
         } else {
             Err(self.refusal(self.not_serving()))
         };
-        submitted.inspect_err(|_| metrics::refused())
+        submitted.inspect_err(|_| metrics::REFUSED.add(1))
     }
 
     /// What a write is told that is not served. One that is not served yet may wait for space: an
@@ -417,7 +417,7 @@ impl<M: StateMachine> FailureHandler<M> {
 
     /// A part of the Region panicked: it would hang without that part.
     pub(crate) fn panicked(&self, what: &str, why: &str) {
-        metrics::panicked();
+        metrics::PANICS.add(1);
         let why = format!("internal error: {what} panicked: {why}");
         tracing::error!(region = self.region, why, "Region stopped after a failure");
         self.published.panicked(&why);

@@ -179,7 +179,7 @@ impl<M: StateMachine> Snapshots<M> {
                 "the snapshot's timestamp is ahead of this store's clock"
             );
         }
-        metrics::snapshot_installed();
+        metrics::SNAPSHOTS_INSTALLED.add(1);
         tracing::info!(region, files = manifest.files.len(), "snapshot installed");
         Ok(())
     }

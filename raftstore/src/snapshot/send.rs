@@ -92,7 +92,7 @@ pub(crate) async fn send(
     let manifest = send_files(link, session, source, pace, Arc::clone(&place)).await?;
     let end = Writer::new().u64(session).vote(&vote).bytes(&manifest.encode()).finish();
     let answer = link.ask_within(MessageKind::SnapshotEnd, end, limit).await?;
-    metrics::snapshot_sent();
+    metrics::SNAPSHOTS_SENT.add(1);
     let region = manifest.descriptor.id;
     tracing::info!(region, files = manifest.files.len(), "snapshot sent");
     Ok(Reader::new(answer)?.vote()?)

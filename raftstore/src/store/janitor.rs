@@ -108,7 +108,7 @@ impl<M: StateMachine> Inner<M> {
             }
         }
         if let Err(why) = panics::catch(|| self.look_after_store(&regions, dirty)) {
-            metrics::panicked();
+            metrics::PANICS.add(1);
             tracing::error!(why, "internal error: the maintenance task panicked");
         }
     }

@@ -32,6 +32,7 @@
 //! | `run` | matching, scoring and ranking |
 //! | `reply` | merging the parts into a reply |
 //! | `info` | the reply to FT.INFO |
+//! | `schema`, `hits` | definitions, searches and results for Rust programs |
 //!
 //! # Invariants
 //!
@@ -50,6 +51,7 @@ mod extract;
 mod figures;
 mod filter;
 mod geo;
+mod hits;
 mod index;
 mod info;
 mod json;
@@ -60,6 +62,7 @@ mod part;
 mod query;
 mod reply;
 mod run;
+mod schema;
 mod search;
 mod source;
 mod text;
@@ -68,14 +71,17 @@ mod words;
 
 pub use definition::Definition;
 pub use error::{Error, Result};
+pub use hits::{Hit, Hits, Order, Query};
 pub use index::Index;
 pub use info::{Facts, Usage};
 pub use memory::{Held, Memory};
 pub use part::Part;
 pub use reply::Table;
 pub use run::Scope;
+pub use schema::{Field, Schema};
 pub use search::Search;
 pub use source::{Batch, Document, Documents, KeyType, Rows, Visit};
+pub use vector::Metric;
 pub use vector::nodes::Cache;
 
 /// The version of the tokenizer, the stemmers and the rows. Rebuild an index of another one.

@@ -21,7 +21,7 @@ pub struct Table {
 impl Search {
     /// Takes the hits of all parts, in the order of the reply. Returns their total too. The parts
     /// go on counting their memory.
-    fn merge(&self, parts: &mut [Part]) -> (Vec<Hit>, u64) {
+    pub(crate) fn merge(&self, parts: &mut [Part]) -> (Vec<Hit>, u64) {
         let mut total = Part::sum(parts).total;
         let lists = parts.iter_mut().map(|part| std::mem::take(&mut part.hits));
         let join = |mut all: Vec<Hit>, hits: Vec<Hit>| {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use neokv_encoding::key::prefix_end;
 use neokv_encoding::slot::slot_of;
 
-use crate::error::Result;
+use crate::error::{Result, invalid};
 
 /// Receives rows in order, and returns whether it wants more.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool>;
@@ -79,6 +79,19 @@ impl Document {
         self.values.push(Value { path: path.into(), bytes: value.into(), expire_ms });
     }
 
+    /// The same document with one more value, which never expires. A number is written as text.
+    #[must_use]
+    pub fn with(mut self, path: impl Into<Bytes>, value: impl Into<Bytes>) -> Document {
+        self.push(path, value, 0);
+        self
+    }
+
+    /// The same for a vector.
+    #[must_use]
+    pub fn with_vector(self, path: impl Into<Bytes>, vector: &[f32]) -> Document {
+        self.with(path, vector_bytes(vector))
+    }
+
     /// What is left of it at a time.
     pub(crate) fn remainder(&self, time_ms: u64) -> Cow<'_, Document> {
         let has_expired = |value: &Value| (1..=time_ms).contains(&value.expire_ms);
@@ -94,6 +107,10 @@ impl Document {
     }
 }
 
+pub(crate) fn vector_bytes(vector: &[f32]) -> Bytes {
+    vector.iter().flat_map(|it| it.to_le_bytes()).collect()
+}
+
 /// One state of the keys of a namespace. It includes what has expired.
 pub trait Documents {
     /// Reads the values at these paths, or all fields of a hash. `None` if no key of this type has
@@ -105,13 +122,17 @@ pub trait Documents {
 
     /// Visits the keys that have one of these prefixes, by hash slot and name. In the first slot
     /// it begins at the name `from`. The prefixes are sorted, and none extends another.
+    ///
+    /// Only a backfill and a check of an index need this.
     fn keys(
         &self,
-        prefixes: &[Bytes],
-        slots: Range<u16>,
-        from: &[u8],
-        visit: &mut dyn FnMut(&[u8]) -> bool,
-    ) -> Result<()>;
+        _prefixes: &[Bytes],
+        _slots: Range<u16>,
+        _from: &[u8],
+        _visit: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> Result<()> {
+        invalid("these documents cannot be listed; implement Documents::keys")
+    }
 }
 
 /// Documents in memory, for examples and tests. They have every type, and their paths are literal.

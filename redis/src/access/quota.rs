@@ -23,7 +23,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -241,31 +241,8 @@ impl Quotas {
     }
 }
 
-/// A token bucket. It knows no clock: `now` and `full_at` are nanoseconds since any instant.
-#[derive(Debug, Default)]
-struct Bucket {
-    full_at: AtomicU64,
-}
-
-impl Bucket {
-    /// How long until something is left; zero if something is.
-    fn wait(&self, now: u64) -> Duration {
-        let full_at = self.full_at.load(Ordering::Relaxed);
-        // Something is left if it will be full in less than a second.
-        Duration::from_nanos(full_at.saturating_sub(now).saturating_add(1).saturating_sub(FULL))
-    }
-
-    /// Takes out an amount, also if less is left. `per_second` is the rate; 0: nothing is counted.
-    fn take(&self, now: u64, per_second: u64, amount: u64) {
-        if per_second == 0 || amount == 0 {
-            return;
-        }
-        let cost = (u128::from(amount) * u128::from(FULL)).div_ceil(u128::from(per_second));
-        let cost = u64::try_from(cost).unwrap_or(u64::MAX);
-        let taken = |full_at: u64| Some(full_at.max(now).saturating_add(cost));
-        let _always = self.full_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, taken);
-    }
-}
+/// A token bucket that holds what its rate gives in a second.
+type Bucket = neokv_engine::TokenBucket<FULL>;
 
 #[cfg(test)]
 mod tests {

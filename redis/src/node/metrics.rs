@@ -6,7 +6,7 @@
 //! ```text
 //! Facts ──(every second)──► rows of `sampled` ───┐
 //! the server ──(at a scrape)──► rows of `scrape` ┼──► http://METRICS-BIND/metrics
-//! events of the Raft store ──► metrics recorder ─┘
+//! events of the Raft store ──► its own rows ────┘
 //! ```
 //!
 //! Names follow Prometheus' habits: `neokv_` first, the unit last, counters end in `_total`.
@@ -16,10 +16,9 @@ pub mod scrape;
 
 use std::net::SocketAddr;
 
-use metrics_exporter_prometheus::PrometheusBuilder;
-use neokv_meta::measure::table::{Description, Metric};
 use neokv_meta::observe;
-use neokv_raftstore::metrics::{self as raft, MetricKind};
+use neokv_raftstore::metrics::table::{Description, Metric};
+use neokv_raftstore::metrics::{self as raft};
 
 /// The endpoint could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -31,24 +30,14 @@ pub struct MetricsError {
     pub why: String,
 }
 
-/// Opens the endpoint. It answers only probes until [`observe::expose_metrics`].
+/// Opens the endpoint. It answers only probes until [`observe::Export::start`].
 pub(crate) fn open(address: SocketAddr) -> Result<(), MetricsError> {
-    observe::serve(address, PrometheusBuilder::new())
-        .map_err(|why| MetricsError { address, why })?;
-    neokv_meta::measure::register_raft_metrics();
-    Ok(())
+    observe::serve(address).map_err(|why| MetricsError { address, why })
 }
 
 /// The metrics that every server has from its start, with a title for each table.
 pub fn tables() -> [(&'static str, Vec<Description>); 2] {
-    let of_raft = raft::METRICS.iter().map(|metric| {
-        let kind = match metric.kind {
-            MetricKind::Counter => "counter",
-            MetricKind::Gauge => "gauge",
-            MetricKind::Distribution => "distribution",
-        };
-        Description { name: metric.name, kind, label: None, help: metric.help }
-    });
+    let of_raft = raft::METRICS.iter().map(Metric::describe);
     [
         ("Standalone servers and stores", sampled::METRICS.iter().map(Metric::describe).collect()),
         ("Raft on every server", of_raft.collect()),

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use neokv_options::TextError;
 use neokv_options::{
     ConfigFile, FileError, MAX_CONFIG_BYTES, SecretError, check_secret, nearest, read_secret,
 };
@@ -34,11 +35,12 @@ fn blank_lines_in_a_password_file_are_ignored() {
 #[test]
 fn an_unusable_password_file_is_refused_without_its_contents() {
     let long = "hunter2".repeat(10_000);
-    let cases: [(&[u8], &str); 5] = [
+    let cases: [(&[u8], &str); 6] = [
         (b"", "is empty"),
         (b" \n", "is empty"),
         (b"hunter2\nhunter3\n", "more than one line"),
-        (b"\xff\xfehunter2", "not UTF-8"),
+        (b"\xff\xfehunter2", "not UTF-16LE"),
+        (b"hunter\xe9", "not UTF-8"),
         (long.as_bytes(), "64 KiB"),
     ];
     for (bytes, why) in cases {
@@ -70,9 +72,9 @@ fn a_configuration_file_has_a_size_limit() {
     assert!(ConfigFile::read(saved.path()).is_ok());
     for length in [MAX_CONFIG_BYTES + 1, 50_000_000] {
         saved.as_file().set_len(length).unwrap();
-        assert!(matches!(refusal(saved.path()), FileError::TooLarge));
+        assert!(matches!(refusal(saved.path()), FileError::Text(TextError::TooLarge(_))));
     }
-    assert!(matches!(refusal(Path::new("/dev/zero")), FileError::TooLarge));
+    assert!(matches!(refusal(Path::new("/dev/zero")), FileError::Text(TextError::TooLarge(_))));
     let long_key = file(format!("[{}]\na = 1\n", "x".repeat(1000)));
     assert!(matches!(refusal(long_key.path()), FileError::LongKey));
 }
@@ -99,4 +101,13 @@ fn suggestions_cover_typos_and_wrong_sections() {
     assert_eq!(nearest("network.prot", &known), Some("network.port"));
     assert_eq!(nearest("network.dir", &known), Some("storage.dir"));
     assert_eq!(nearest("something.else", &known), None);
+}
+
+#[test]
+fn a_file_may_be_utf_16() {
+    let units = || "\u{feff}sésame\r\n".encode_utf16();
+    for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+        let bytes = Vec::from_iter(units().flat_map(to_bytes));
+        assert_eq!(read_secret(file(&bytes).path()).unwrap(), "sésame");
+    }
 }

@@ -1,10 +1,9 @@
 //! `import-users`: creating the users of an ACL file, by one ACL SETUSER each.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read;
 
 use neokv_migrate::redis::in_words;
+use neokv_options::{TextError, read_text, read_text_file};
 use neokv_redis::command::acl::file::{self, FileUser};
 use neokv_resp::client::Value;
 use serde::Serialize;
@@ -109,16 +108,14 @@ fn read(
 ) -> Result<(String, Vec<FileUser>), CliError> {
     let is_stdin = options.file.as_os_str() == "-";
     let from = if is_stdin { "standard input".into() } else { options.file.display().to_string() };
-    let mut bytes = Vec::new();
-    let mut take = |input: &mut dyn Read| input.take(MAX_BYTES + 1).read_to_end(&mut bytes);
-    match is_stdin {
-        true => take(&mut *environment.stdin),
-        false => File::open(&options.file).and_then(|mut file| take(&mut file)),
-    }
-    .map_err(|why| CliError::local(format!("read {from}"), why))?;
-    let users = match bytes.len() as u64 > MAX_BYTES {
-        true => Err(format!("it is larger than {} MiB", MAX_BYTES >> 20)),
-        false => file::parse(&bytes),
+    let text = match is_stdin {
+        true => read_text(&mut *environment.stdin, MAX_BYTES),
+        false => read_text_file(&options.file, MAX_BYTES),
+    };
+    let users = match text {
+        Ok(text) => file::parse(text.as_bytes()),
+        Err(TextError::Io(why)) => return Err(CliError::local(format!("read {from}"), why)),
+        Err(other) => Err(other.to_string()),
     };
     let hint = "correct the file; nothing was imported";
     let invalid = |why| CliError::usage(format!("{from} is not a valid ACL file"), why, hint);

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::super::Engine;
 use crate::families::MIN_TUNED_RATE;
+use crate::token_bucket::{TokenBucket, nanos};
 
 /// Bytes between two checks of the rate.
 const STEP: u64 = 256 << 10;
@@ -20,11 +21,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The pace of the files of one drain.
 pub(super) struct Pace<'a> {
     engine: &'a Engine,
-    /// Bytes written and read.
+    /// Bytes written and read that the bucket has not seen.
     moved: u64,
-    /// Bytes that the rate has allowed until `checked`.
-    allowed: f64,
-    checked: Instant,
+    began: Instant,
+    /// The time that the drain spends on other work is never lost.
+    bucket: TokenBucket<{ u64::MAX }>,
 }
 
 impl Engine {
@@ -37,26 +38,31 @@ impl Engine {
 
 impl Pace<'_> {
     pub(super) fn new(engine: &Engine) -> Pace<'_> {
-        Pace { engine, moved: 0, allowed: 0.0, checked: Instant::now() }
+        Pace { engine, moved: 0, began: Instant::now(), bucket: TokenBucket::default() }
     }
 
     /// Counts bytes that were written or read, and pauses if they exceed the rate.
     pub(super) fn moved(&mut self, bytes: usize) {
-        let step = self.moved / STEP;
         self.moved += bytes as u64;
-        while self.moved / STEP > step && self.is_early() && !self.is_urgent() {
+        if self.moved < STEP {
+            return;
+        }
+        self.bucket.take(0, self.rate(), std::mem::take(&mut self.moved));
+        while self.is_early() && !self.is_urgent() {
             thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn is_early(&mut self) -> bool {
-        let Some(limit) = self.engine.options().background_bytes_per_second else { return false };
+    /// Bytes per second; 0 for no limit.
+    fn rate(&self) -> u64 {
+        let limit = self.engine.options().background_bytes_per_second.map_or(0, u64::from);
         // Like RocksDB, it uses 5% of a high limit until there is need for more.
-        let is_relaxed = limit.get() >= MIN_TUNED_RATE && !self.engine.0.rows.is_filling();
-        let rate = if is_relaxed { limit.get() / 20 } else { limit.get() };
-        let since = std::mem::replace(&mut self.checked, Instant::now());
-        self.allowed += rate as f64 * (self.checked - since).as_secs_f64();
-        self.moved as f64 > self.allowed
+        let is_relaxed = limit >= MIN_TUNED_RATE && !self.engine.0.rows.is_filling();
+        if is_relaxed { limit / 20 } else { limit }
+    }
+
+    fn is_early(&self) -> bool {
+        !self.bucket.debt(nanos(self.began.elapsed())).is_zero()
     }
 
     fn is_urgent(&self) -> bool {
@@ -76,9 +82,13 @@ mod tests {
 
     #[test]
     fn bytes_are_due_at_the_rate() {
-        let ((_dir, engine), begun) = (slow(1 << 20), Instant::now() - Duration::from_secs(10));
-        let is_early =
-            |moved| Pace { engine: &engine, moved, allowed: 0.0, checked: begun }.is_early();
+        let (_dir, engine) = slow(1 << 20);
+        let began = Instant::now() - Duration::from_secs(10);
+        let is_early = |bytes| {
+            let pace = Pace { began, ..Pace::new(&engine) };
+            pace.bucket.take(0, pace.rate(), bytes);
+            pace.is_early()
+        };
         assert_eq!([0, 10, 1000, u64::MAX].map(is_early), [false, false, true, true]);
     }
 
@@ -124,7 +134,8 @@ mod tests {
         let _nobody_drains = engine.0.rows.hold_drain();
         fill(&engine, 0, 60);
         assert!(engine.0.rows.is_filling());
-        let mut pace = Pace { moved: STEP, ..Pace::new(&engine) };
+        let pace = Pace::new(&engine);
+        pace.bucket.take(0, pace.rate(), STEP);
         assert!(pace.is_early() && !pace.is_urgent());
     }
 }

@@ -24,11 +24,11 @@ pub(crate) fn applied<M: StateMachine>(store: &Arc<Inner<M>>, new: &Descriptor, 
         Kind::PrepareMerge(prepare) => record(EventKind::Frozen, Some(prepare.target)),
         Kind::RollbackMerge(_) => {
             record(EventKind::Thawed, None);
-            metrics::merge_aborted();
+            metrics::MERGES_ABORTED.add(1);
         }
         Kind::CommitMerge(commit) => {
             record(EventKind::Merged, Some(commit.source));
-            metrics::merged();
+            metrics::MERGES.add(1);
             tracing::info!(region = new.id, source = commit.source, slots = %new.slots, "merged");
             if let Some(source) = store.directory.retire(commit.source) {
                 source.shape.merged();

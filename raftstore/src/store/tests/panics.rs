@@ -1,7 +1,6 @@
 //! Panics in the work of Regions: noticed, counted, and told to those who wait.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use neokv_encoding::family::Family;
@@ -13,10 +12,11 @@ use super::unwatched;
 use crate::apply::{AdminOutcome, Change, OperationContext, Operations};
 use crate::error::{Action, ProposeError, ReadError};
 use crate::machine::ApplyError;
+use crate::metrics;
 use crate::operation::Dispatch;
 use crate::region::compact::DirtyRows;
 use crate::store::{SHUT_DOWN, Store};
-use crate::testing::{Counted, Nothing};
+use crate::testing::Nothing;
 
 /// The operations, but the removal of Region 1 panics.
 struct Faulty(Arc<dyn Operations>);
@@ -90,22 +90,21 @@ async fn a_panic_of_the_janitor_stops_the_region_it_is_about_and_no_look_after_i
     let dir = tempfile::tempdir().unwrap();
     let store = store(dir.path()).await;
     let (one, other) = (store.region(1).unwrap(), store.region(2).unwrap());
-    let panics = Counted::new("neokv_raft_panics_total");
-    let look = || {
-        ::metrics::with_local_recorder(&panics, || store.0.look_after(DirtyRows::Drain));
-        panics.count.load(Ordering::SeqCst)
+    let counts_a_panic = || {
+        let before = metrics::PANICS.read();
+        store.0.look_after(DirtyRows::Drain);
+        metrics::PANICS.read() > before
     };
-    assert_eq!(look(), 0);
     // One that belongs to no Region.
-    panics.broken.store(true, Ordering::SeqCst);
-    assert_eq!(look(), 1);
-    panics.broken.store(false, Ordering::SeqCst);
+    metrics::ARE_GAUGES_BROKEN.set(true);
+    assert!(counts_a_panic());
+    metrics::ARE_GAUGES_BROKEN.set(false);
     assert!(one.stopped().is_none() && other.stopped().is_none());
     // One in the work for a Region: its removal was applied.
     let unlisted = Descriptor { peers: Vec::new(), ..(*one.descriptor()).clone() };
     let reshaped = one.shape.change(&mut store.engine().log_batch(), Arc::new(unlisted));
     assert_eq!(reshaped.publish(&one.shape), ReplicaState::Tombstone);
-    assert_eq!(look(), 2);
+    assert!(counts_a_panic());
     let cause = one.stopped().unwrap();
     assert!(
         cause.contains("the maintenance task panicked") && cause.contains("told to"),

@@ -255,7 +255,7 @@ impl Connection {
                 );
                 last = Some(why.clone());
             }
-            metrics::transport_failed();
+            metrics::TRANSPORT_FAILED.add(1);
             self.queue.down(why);
             if held > settings.backoff_max {
                 // Tried again at once: that tells whether the store is lost.
@@ -288,7 +288,7 @@ impl Connection {
             Err(self.queue.unreachable(why).into())
         });
         let (answers, welcome) = greeted?;
-        metrics::transport_connected();
+        metrics::TRANSPORT_CONNECTED.add(1);
         tracing::info!(store = self.store, lane = %self.lane, address, "connected");
         self.queue.up(welcome);
         Ok(answers)

@@ -137,7 +137,7 @@ impl Queue {
         let total = state.waiting_bytes.saturating_add(bytes);
         let is_full = state.waiting.len() >= settings.queue_calls || total > settings.queue_bytes;
         if is_full && state.waiting_bytes > 0 {
-            metrics::transport_full();
+            metrics::TRANSPORT_FULL.add(1);
             let (calls, bytes) = (state.waiting.len(), state.waiting_bytes);
             return Err(self.unreachable(format!(
                 "the send queue is full: {calls} requests, {bytes} bytes ({} lane)",

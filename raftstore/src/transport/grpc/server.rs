@@ -281,7 +281,7 @@ impl Stores for Handler {
         let checked = frame::check(&self.settings, &hello).map_err(Rejection::Refused);
         let admitted = checked.and_then(|()| self.settings.admit(from, &hello.lineage));
         let witnessed = admitted.map_err(|why| {
-            metrics::transport_refused();
+            metrics::TRANSPORT_REFUSED.add(1);
             tracing::warn!(from, %why, "rejected a connection from another store");
             match why {
                 Rejection::Stale(why) => Status::aborted(why),

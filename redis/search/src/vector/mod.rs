@@ -31,8 +31,9 @@ pub(crate) const ELEMENTS: [(&str, Element); 6] = [
     ("UINT8", Element::Uint8),
 ];
 
+/// The distance between two vectors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Metric {
+pub enum Metric {
     /// One minus the cosine.
     Cosine,
     /// One minus the inner product.

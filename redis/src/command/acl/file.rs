@@ -1,6 +1,5 @@
 //! The ACL file of Redis and Valkey: a line `user NAME RULE…` for each user.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -25,7 +24,6 @@ pub struct FileUser {
 /// The number of the first invalid line, and what is wrong with it.
 pub fn parse(file: &[u8]) -> Result<Vec<FileUser>, String> {
     let (mut users, mut names) = (Vec::new(), BTreeSet::new());
-    let file = from_utf16(file)?;
     let line_end = if file.contains(&b'\n') { b'\n' } else { b'\r' };
     for (number, line) in (1u64..).zip(file.split(|byte| *byte == line_end)) {
         // Files that were joined have a byte order mark each.
@@ -41,20 +39,6 @@ pub fn parse(file: &[u8]) -> Result<Vec<FileUser>, String> {
     }
     users.sort_by_key(|user| user.name == DEFAULT);
     Ok(users)
-}
-
-/// Converts a file with a UTF-16 byte order mark, as Windows PowerShell's `>` writes, to UTF-8.
-fn from_utf16(file: &[u8]) -> Result<Cow<'_, [u8]>, String> {
-    let unit: fn([u8; 2]) -> u16 = match file {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return Ok(file.into()),
-    };
-    let (pairs, rest) = file.as_chunks();
-    match String::from_utf16(&Vec::from_iter(pairs.iter().copied().map(unit))) {
-        Ok(text) if rest.is_empty() => Ok(text.into_bytes().into()),
-        _ => Err("the file is not valid UTF-16; save it as UTF-8".to_owned()),
-    }
 }
 
 fn parse_line(line: &[u8]) -> Result<FileUser, String> {

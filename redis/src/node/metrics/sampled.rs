@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use neokv_engine::FamilyStats;
-use neokv_meta::measure::table::{Metric, Read, Series};
+use neokv_raftstore::metrics::table::{Metric, Read, Series};
 
 use crate::state::facts::Facts;
 use crate::state::stats::CommandCount;

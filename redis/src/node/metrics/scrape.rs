@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 
 use neokv_encoding::journal::feed::Report;
 use neokv_meta::measure::certificates::{Certificates, Files};
-use neokv_meta::measure::table::{self, Description, Histogram, Metric, Read, Series};
-use neokv_meta::measure::{Export, cluster, server};
+use neokv_meta::measure::{cluster, server};
+use neokv_meta::observe::Export;
+use neokv_raftstore::metrics::table::{self, Description, Histogram, Metric, Read, Series};
 use tokio::sync::watch;
 
 use super::sampled;

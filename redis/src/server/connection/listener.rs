@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -131,6 +132,15 @@ impl Server {
             accept(next, stopped, admit).await;
         }));
         Ok(())
+    }
+
+    /// Serves a client in this process, and returns its end of the connection. The connection has
+    /// no address, so nobody else can reach it.
+    pub(crate) fn connect(&self) -> io::Result<UnixStream> {
+        let (ours, theirs) = UnixStream::pair()?;
+        ours.set_nonblocking(true)?;
+        admit(&self.context, &self.threads, unix::as_tcp(ours)?, UNIX_PEER, &None);
+        Ok(theirs)
     }
 
     /// Also serves clients of Sentinel on this port; 0 is a free one. Returns which one it is.

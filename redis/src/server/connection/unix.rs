@@ -25,12 +25,17 @@ impl Socket {
         Ok(Socket { listener: socket.listen(backlog)?, path: path.to_owned() })
     }
 
-    /// Accepts a client. A connection only reads, writes and polls its socket, which are the same
-    /// system calls for both families, so it gets the type that it has for TCP.
+    /// Accepts a client.
     pub(super) async fn accept(&self) -> io::Result<TcpStream> {
         let (stream, _) = self.listener.accept().await?;
-        TcpStream::from_std(OwnedFd::from(stream.into_std()?).into())
+        as_tcp(stream.into_std()?)
     }
+}
+
+/// A connection only reads, writes and polls its socket, which are the same system calls for both
+/// families, so it gets the type that it has for TCP.
+pub(super) fn as_tcp(stream: std::os::unix::net::UnixStream) -> io::Result<TcpStream> {
+    TcpStream::from_std(OwnedFd::from(stream).into())
 }
 
 impl Drop for Socket {

@@ -1,56 +1,48 @@
 //! How long the calls of one command took.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use neokv_engine::histogram::Histogram;
+use parking_lot::Mutex;
 
-/// The last bucket, of 2^31 µs or 36 minutes, also takes all longer calls.
-const BUCKETS: usize = 32;
+/// The bound of the last bucket, in microseconds. That is 36 minutes; it takes longer calls too.
+const LONGEST: u64 = 1 << 31;
 
-/// Calls by their time. Bucket n has those of at most 2^n microseconds, as in Redis.
+/// Calls by their time, in buckets of at most 2^n microseconds, as in Redis.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
-    /// Since the start: metrics must not notice a reset.
-    calls: [AtomicU64; BUCKETS],
-    /// What `calls` was at the last reset.
-    at_reset: [AtomicU64; BUCKETS],
+    /// Since the start: metrics must not notice a reset. Its bounds are 2^n - 1, so it counts the
+    /// microseconds, rounded up, less one.
+    calls: Histogram<0>,
+    /// Its buckets at the last reset.
+    at_reset: Mutex<Vec<(u64, u64)>>,
 }
 
 impl Latencies {
     /// Counts calls that each took this long.
     #[inline]
     pub(super) fn record(&self, nanos: u64, calls: u64) {
-        let bits = (nanos.saturating_sub(1) / 1000).checked_ilog2().map_or(0, |log| log + 1);
-        if let Some(bucket) = self.calls.get(bits as usize).or(self.calls.last()) {
-            bucket.fetch_add(calls, Ordering::Relaxed);
-        }
+        self.calls.add((nanos.saturating_sub(1) / 1000).min(LONGEST - 1), calls);
     }
 
     /// For each bucket with calls since the last reset: its bound in microseconds, and the calls
     /// within that bound.
     pub(crate) fn cumulative(&self) -> Vec<(u64, u64)> {
-        let (mut calls, mut buckets) = (0, Vec::new());
-        for (bits, (bucket, at_reset)) in self.calls.iter().zip(&self.at_reset).enumerate() {
-            let [now, before] = [bucket, at_reset].map(|it| it.load(Ordering::Relaxed));
-            if let count @ 1.. = now.saturating_sub(before) {
-                calls += count;
-                buckets.push((1 << bits, calls));
-            }
-        }
-        buckets
-    }
-
-    /// The same for every bucket, and since the start.
-    pub(crate) fn since_start(&self) -> Vec<(u64, u64)> {
-        let sums = self.calls.iter().enumerate().scan(0, |calls, (bits, bucket)| {
-            *calls += bucket.load(Ordering::Relaxed);
-            Some((1 << bits, *calls))
+        let at_reset = self.at_reset.lock();
+        let sums = self.calls.buckets_since(&at_reset).scan(0, |calls, (bound, count)| {
+            *calls += count;
+            Some((bound + 1, *calls))
         });
         sums.collect()
     }
 
+    /// The same for every bucket, and since the start.
+    pub(crate) fn since_start(&self) -> Vec<(u64, u64)> {
+        let buckets = Vec::from_iter(self.calls.buckets());
+        let within = |limit| buckets.iter().filter(|it| it.0 < limit).map(|it| it.1).sum();
+        (0..=LONGEST.ilog2()).map(|bits| (1 << bits, within(1 << bits))).collect()
+    }
+
     pub(super) fn reset(&self) {
-        for (bucket, at_reset) in self.calls.iter().zip(&self.at_reset) {
-            at_reset.store(bucket.load(Ordering::Relaxed), Ordering::Relaxed);
-        }
+        *self.at_reset.lock() = self.calls.buckets().collect();
     }
 }
 

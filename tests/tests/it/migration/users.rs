@@ -82,7 +82,7 @@ fn a_file_is_read_as_editors_save_it() {
         assert_eq!(ask(&mut server.connect().unwrap(), "ACL DELUSER ada"), "1");
     }
     std::fs::write(&file, &little[..9]).unwrap();
-    assert!(fail(&server, &import, 2).contains("not valid UTF-16"));
+    assert!(fail(&server, &import, 2).contains("not UTF-16LE text"));
 }
 
 #[test]

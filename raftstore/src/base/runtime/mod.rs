@@ -60,7 +60,7 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::thread_rng()
     }
 
-    #[expect(clippy::expect_used, reason = "only tests call it, and the trait has no error")]
+    /// Only tests call it, and the trait has no error.
     fn new(threads: usize) -> Runtime {
         let built = Builder::new_multi_thread().worker_threads(threads).enable_all().build();
         Runtime(built.expect("failed to start a runtime"))

@@ -3,6 +3,8 @@
 //! Label values are `&'static str`, so no label can grow with Regions, stores or keys, and none
 //! needs escaping.
 
+use std::fmt::Display;
+
 /// One metric, which is read from a `T`.
 pub struct Metric<T> {
     /// Its name at the endpoint.
@@ -34,6 +36,8 @@ pub enum Read<T> {
     FloatCounters(&'static str, fn(&T) -> Series<f64>),
     /// A histogram for each value of this label.
     Histograms(&'static str, fn(&T) -> Series<Histogram>),
+    /// Recent quantiles.
+    Summary(fn(&T) -> Summary),
 }
 
 /// Observations by their size.
@@ -47,12 +51,23 @@ pub struct Histogram {
     pub sum: f64,
 }
 
+/// Quantiles of recent observations, and the totals of all.
+#[derive(Clone, Debug, Default)]
+pub struct Summary {
+    /// Ascending fractions, each with its value.
+    pub quantiles: Vec<(f64, f64)>,
+    /// The number of all observations.
+    pub count: u64,
+    /// Their sum.
+    pub sum: f64,
+}
+
 /// A metric as the documentation lists it.
 #[derive(Clone, Copy, Debug)]
 pub struct Description {
     /// Its name at the endpoint.
     pub name: &'static str,
-    /// Its type in Prometheus.
+    /// Its type. Prometheus calls a `distribution` a summary.
     pub kind: &'static str,
     /// The name of its label, if it has one.
     pub label: Option<&'static str>,
@@ -69,12 +84,14 @@ impl<T> Metric<T> {
             Read::Counters(label, _) | Read::FloatCounters(label, _) => ("counter", Some(label)),
             Read::Gauges(label, _) | Read::WholeGauges(label, _) => ("gauge", Some(label)),
             Read::Histograms(label, _) => ("histogram", Some(label)),
+            Read::Summary(_) => ("distribution", None),
         };
         Description { name: self.name, kind, label, help: self.help }
     }
 
     fn render(&self, facts: &T) -> String {
         let Description { name, kind, help, .. } = self.describe();
+        let kind = if let Read::Summary(_) = self.read { "summary" } else { kind };
         let series: String = match self.read {
             Read::Gauge(read) => format!("{name} {}\n", read(facts)),
             Read::Counter(read) | Read::WholeGauge(read) => format!("{name} {}\n", read(facts)),
@@ -88,12 +105,17 @@ impl<T> Metric<T> {
                 .into_iter()
                 .map(|(of, histogram)| histogram.render(name, &format!("{label}=\"{of}\"")))
                 .collect(),
+            Read::Summary(read) => {
+                let Summary { quantiles, count, sum } = read(facts);
+                let quantiles = lines(name, "quantile", quantiles);
+                format!("{quantiles}{name}_sum {sum}\n{name}_count {count}\n")
+            }
         };
         format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{series}\n")
     }
 }
 
-fn lines(name: &str, label: &str, series: Series<impl std::fmt::Display>) -> String {
+fn lines(name: &str, label: &str, series: Vec<(impl Display, impl Display)>) -> String {
     series.into_iter().map(|(of, value)| format!("{name}{{{label}=\"{of}\"}} {value}\n")).collect()
 }
 

@@ -9,35 +9,6 @@
 //!   every replica, apply:   bytes ──apply(cx)──▶ effects in cx.batch, an outcome per command
 //!   connection on the leader:      outcomes ◀── split back to the submissions they came from
 //! ```
-//!
-//! # The laws of `apply`
-//!
-//! 1. It is a pure function of (state, entry): no clock, no random number, no iteration over an
-//!    unordered map, no local identity. The leader puts what it needs into the entry: the
-//!    [`Stamp`].
-//! 2. Effects go into [`ApplyContext::batch`]; what the machine keeps in memory about the data
-//!    goes into [`ApplyContext::pending`]. The batch is written together with the applied index
-//!    and the clock in one write, or not at all. After the write the machine gets `pending` back
-//!    ([`StateMachine::committed`]); after a crash, or while the disk is full, the same entry is
-//!    applied again to the same state.
-//! 3. It moves [`ApplyContext::clock`]: `base = max(stamp.hlc, clock)`, command number `i` owns
-//!    `base + i`, and afterwards `clock = base + number of commands`. So the clock grows strictly
-//!    within a Region.
-//! 4. A command that fails is still applied: its effect is its error reply. Only bytes that cannot
-//!    be understood, or an engine that cannot be read, are an [`ApplyError`], and that stops the
-//!    Region loudly.
-//! 5. The Region may have another shape than when the entry was proposed. A command whose slots the
-//!    Region does not own *now* ([`ApplyContext::owns`]) has no effect and is
-//!    [`Outcome::Misrouted`]. So is one that was meant for all of the Region, if the Region had
-//!    another range when the caller looked ([`ApplyContext::is_as_routed`]).
-//!
-//! # Machines with memory
-//!
-//! A machine may mirror a part of the data in memory. It loads it when a Region starts or its data
-//! is replaced ([`StateMachine::loaded`]), changes it in [`StateMachine::committed`] and forgets it
-//! in [`StateMachine::removed`]. It keeps what it knows by slot or by key, not by Region: when a
-//! Region is split or merged, no data moves and the machine is only told that a child starts. One
-//! that acts only where it leads watches [`StateMachine::leadership`].
 
 use std::sync::Arc;
 
@@ -107,7 +78,41 @@ pub enum RegionEvent {
     Reset(SlotRange),
 }
 
-/// What a Region's log entries do to the data. See the module for the laws.
+/// What a Region's log entries do to the data.
+///
+/// Four methods are required: [`encode`](Self::encode), [`decode`](Self::decode),
+/// [`apply`](Self::apply) and [`ranges`](Self::ranges). The [crate's example](crate) has them, and
+/// [`check_machine`](crate::check_machine) tests them. One value serves all Regions of a store.
+///
+/// # The laws of `apply`
+///
+/// 1. It is a pure function of (state, entry): no clock, no random number, no iteration over an
+///    unordered map, no local identity. The leader puts what it needs into the entry: the
+///    [`Stamp`].
+/// 2. Effects go into [`ApplyContext::batch`]; what the machine keeps in memory about the data
+///    goes into [`ApplyContext::pending`]. The batch is written together with the applied index
+///    and the clock in one write, or not at all. After the write the machine gets `pending` back
+///    ([`StateMachine::committed`]); after a crash, or while the disk is full, the same entry is
+///    applied again to the same state.
+/// 3. A machine that needs the time, or unique numbers, moves [`ApplyContext::clock`]:
+///    `base = max(stamp.hlc, clock)`, command number `i` owns `base + i`, and afterwards
+///    `clock = base + number of commands`. So the clock grows strictly within a Region. Any other
+///    machine ignores both stamp and clock.
+/// 4. A command that fails is still applied: its effect is its error reply. Only bytes that cannot
+///    be understood, or an engine that cannot be read, are an [`ApplyError`], and that stops the
+///    Region loudly.
+/// 5. The Region may have another shape than when the entry was proposed. A command whose slots the
+///    Region does not own *now* ([`ApplyContext::owns`]) has no effect and is
+///    [`Outcome::Misrouted`]. So is one that was meant for all of the Region, if the Region had
+///    another range when the caller looked ([`ApplyContext::is_as_routed`]).
+///
+/// # Machines with memory
+///
+/// A machine may mirror a part of the data in memory. It loads it when a Region starts or its data
+/// is replaced ([`StateMachine::loaded`]), changes it in [`StateMachine::committed`] and forgets it
+/// in [`StateMachine::removed`]. It keeps what it knows by slot or by key, not by Region: when a
+/// Region is split or merged, no data moves and the machine is only told that a child starts. One
+/// that acts only where it leads watches [`StateMachine::leadership`].
 pub trait StateMachine: Send + Sync + 'static {
     /// One write command, as the front end hands it in.
     type Command: Send + 'static;
@@ -116,22 +121,8 @@ pub trait StateMachine: Send + Sync + 'static {
     /// What the machine has to change in its memory once a batch is written. `()` without memory.
     type Pending: Default + Send;
 
-    /// Approximate size of the command in its entry, in bytes. Bounds queues and entries.
-    fn weight(&self, command: &Self::Command) -> usize;
-
-    /// Whether the command must be the only one of its entry (a command that deletes ranges, say,
-    /// because range deletions are not visible to reads of the same batch).
-    fn alone(&self, command: &Self::Command) -> bool;
-
     /// The payload of the entry that carries these commands, in order. Called on the leader only.
     fn encode(&self, stamp: Stamp, commands: &[Self::Command]) -> Bytes;
-
-    /// As [`encode`](Self::encode), with the active format level. This is what the proposer calls.
-    /// A machine whose entries mean more at a higher level records it, and applies by it.
-    fn encode_at(&self, level: u32, stamp: Stamp, commands: &[Self::Command]) -> Bytes {
-        let _ = level;
-        self.encode(stamp, commands)
-    }
 
     /// The commands of an entry, in order: the inverse of [`encode`](Self::encode). Called on the
     /// leader for commands that go back to their callers, and on followers to prefetch their rows.
@@ -159,6 +150,32 @@ pub trait StateMachine: Send + Sync + 'static {
         payload: &Bytes,
     ) -> Result<Vec<Outcome<Self::Reply>>, ApplyError>;
 
+    /// The key ranges that hold the data of a Region of this shape, in every family of the machine.
+    /// Regions whose slots do not overlap must have ranges that do not overlap. So keys
+    /// begin with their slot, and this is [`KeyRange::of_slots`] in `Family::Metadata`.
+    ///
+    /// Snapshots, splits and removals go by these ranges. A store refuses to open with other rows.
+    fn ranges(&self, descriptor: &Descriptor) -> Vec<(Family, KeyRange)>;
+
+    /// Approximate size of the command in its entry, in bytes. Bounds queues and entries. By
+    /// default it is encoded once more to find out.
+    fn weight(&self, command: &Self::Command) -> usize {
+        self.encode(Stamp { hlc: 0, seed: 0 }, std::slice::from_ref(command)).len()
+    }
+
+    /// Whether the command must be the only one of its entry (a command that deletes ranges, say,
+    /// because range deletions are not visible to reads of the same batch).
+    fn alone(&self, _command: &Self::Command) -> bool {
+        false
+    }
+
+    /// As [`encode`](Self::encode), with the active format level. This is what the proposer calls.
+    /// A machine whose entries mean more at a higher level records it, and applies by it.
+    fn encode_at(&self, level: u32, stamp: Stamp, commands: &[Self::Command]) -> Bytes {
+        let _ = level;
+        self.encode(stamp, commands)
+    }
+
     /// Adds the rows that applying this command will probably read. They may be loaded into memory
     /// on other threads while its entry is being synced. It is a hint: [`apply`](Self::apply) must
     /// not depend on it.
@@ -172,10 +189,6 @@ pub trait StateMachine: Send + Sync + 'static {
         let _ = command;
         plan.add_hit();
     }
-
-    /// The key ranges that hold the data of a Region of this shape, in every family of the machine.
-    /// Regions whose slots do not overlap must have ranges that do not overlap.
-    fn ranges(&self, descriptor: &Descriptor) -> Vec<(Family, KeyRange)>;
 
     /// Adapts the rows that the machine keeps per Region, in the write of an entry that changes the
     /// Region itself. The laws of apply hold.
@@ -236,8 +249,7 @@ pub struct ApplyContext<'e, P = ()> {
     pub descriptor: Arc<Descriptor>,
     /// The epoch that the Region had when the entry was proposed.
     pub proposed: Epoch,
-    /// The Region's hybrid logical clock: the next unused value. The machine must move it, see the
-    /// module.
+    /// The Region's hybrid logical clock: the next unused value. See law 3 of [`StateMachine`].
     pub clock: u64,
     /// Bytes of memory that the replies so far take, about. The machine adds to it: they wait for
     /// the write, so that many of them end the batch as large effects do.

@@ -197,7 +197,7 @@ impl Confirmations {
                 (Question { region: confirmer.region, peer, vote: *vote }, sent)
             })
             .unzip();
-        metrics::confirmation_sent();
+        metrics::CONFIRMATIONS.add(1);
         let message = confirmation::message(self.config.store_id, store, &questions);
         let verdicts = self.transport.call(store, message).await;
         let verdicts = verdicts.and_then(|body| confirmation::verdicts_in(body, questions.len()));

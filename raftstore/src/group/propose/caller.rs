@@ -75,6 +75,14 @@ pub enum Done<C, R> {
 }
 
 impl<C, R> Done<C, R> {
+    /// The answer, if the command was carried out.
+    pub fn into_reply(self) -> Option<R> {
+        match self {
+            Done::Reply(reply) => Some(reply),
+            Done::Misrouted { .. } | Done::Needs { .. } => None,
+        }
+    }
+
     /// What an outcome in the Region of this descriptor means for a command.
     pub fn of(outcome: Outcome<R>, command: C, descriptor: &Arc<Descriptor>) -> Done<C, R> {
         match outcome {

@@ -25,6 +25,18 @@ use crate::simulation::{self, Place};
 use crate::source::{Caching, Source, State};
 
 /// A view of the store as it was when the snapshot was taken. From [`crate::Engine::snapshot`].
+///
+/// ```
+/// use neokv_engine::{Engine, Family, Options, Read};
+///
+/// # let dir = tempfile::tempdir()?;
+/// let engine = Engine::open(dir.path(), &Options::default())?;
+/// engine.put(Family::Metadata, "pluto", "planet")?;
+/// let snapshot = engine.snapshot();
+/// engine.delete(Family::Metadata, "pluto")?;
+/// assert!(snapshot.get(Family::Metadata, b"pluto")?.is_some());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct Snapshot<'a> {
     db: &'a Db,
     pub(crate) options: ReadOptions,

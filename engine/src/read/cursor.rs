@@ -1,12 +1,5 @@
 //! Walking a range of one family, in either direction.
 //!
-//! ```text
-//! let range = KeyRange::prefix(&collection);
-//! let mut cursor = snapshot.cursor(Family::Subkey, range, Direction::Forward)?;
-//! // Key and value are borrowed until the next call.
-//! while let Some((key, value)) = cursor.next()? { ... }
-//! ```
-//!
 //! [`Cursor::seek`] moves inside the range: forward to the first key at or after the target,
 //! reverse to the last key at or before it; the following [`Cursor::next`] returns that key. A
 //! target outside the range means its nearer edge.
@@ -46,7 +39,23 @@ enum Position {
     End,
 }
 
-/// A walk over the keys of a range. Opened by [`crate::Read::cursor`].
+/// A walk over the keys of a range. Opened by [`crate::Read::cursor`]. It lends each row until
+/// its next move; as an iterator it copies them.
+///
+/// ```
+/// use neokv_engine::{Direction, Engine, Family, KeyRange, Options, Read};
+///
+/// # let dir = tempfile::tempdir()?;
+/// let engine = Engine::open(dir.path(), &Options::default())?;
+/// for planet in ["earth", "mars", "venus"] {
+///     engine.put(Family::Metadata, planet, "")?;
+/// }
+/// let mut cursor = engine.cursor(Family::Metadata, KeyRange::all(), Direction::Reverse)?;
+/// cursor.seek(b"neptune")?;
+/// assert_eq!(cursor.next()?, Some((&b"mars"[..], &b""[..])));
+/// assert_eq!(cursor.into_iter().count(), 1);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct Cursor<'a> {
     stored: Scan<'a>,
     /// Keeps what the walk may still look for, if nobody else does.
@@ -176,5 +185,27 @@ impl<'a> Cursor<'a> {
             self.position = Position::Ready;
         }
         Ok(())
+    }
+}
+
+/// The keys and values of a range, copied. It ends after an error.
+#[derive(Debug)]
+pub struct Iter<'a>(Cursor<'a>);
+
+impl Iterator for Iter<'_> {
+    type Item = Result<(Vec<u8>, Vec<u8>)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let row = self.0.next().transpose()?;
+        Some(row.map(|(key, value)| (key.to_vec(), value.to_vec())))
+    }
+}
+
+impl<'a> IntoIterator for Cursor<'a> {
+    type Item = Result<(Vec<u8>, Vec<u8>)>;
+    type IntoIter = Iter<'a>;
+
+    fn into_iter(self) -> Iter<'a> {
+        Iter(self)
     }
 }

@@ -18,7 +18,7 @@ use neokv_encoding::family::Family;
 use neokv_encoding::slot::SlotRange;
 use rocksdb::DBPinnableSlice;
 
-use crate::cursor::Cursor;
+use crate::cursor::{Cursor, Iter};
 use crate::error::Result;
 use crate::range::{Direction, KeyRange};
 use crate::rows::{RowTable, Value};
@@ -81,7 +81,8 @@ impl std::fmt::Debug for Slice<'_> {
     }
 }
 
-/// Reads of one state of the store.
+/// Reads of an [`Engine`](crate::Engine), a [`Snapshot`](crate::Snapshot) or a
+/// [`Batch`](crate::Batch). Two reads of an engine may see two states.
 pub trait Read {
     /// The value of `key`, or `None`.
     ///
@@ -94,6 +95,22 @@ pub trait Read {
     /// # Errors
     /// A damaged or unreadable file. Most surface only when the cursor moves.
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>>;
+
+    /// The rows of a range in ascending order. For the other direction, use a [`Read::cursor`].
+    ///
+    /// # Errors
+    /// As [`Read::cursor`].
+    fn range(&self, family: Family, range: KeyRange) -> Result<Iter<'_>> {
+        self.cursor(family, range, Direction::Forward).map(Cursor::into_iter)
+    }
+
+    /// The rows whose keys begin with `prefix`, in ascending order.
+    ///
+    /// # Errors
+    /// As [`Read::cursor`].
+    fn prefix(&self, family: Family, prefix: &[u8]) -> Result<Iter<'_>> {
+        self.range(family, KeyRange::prefix(prefix))
+    }
 
     /// False if an [`Observer`](crate::Observer) knows that this state has no lock in a slot, which
     /// spares a look-up.

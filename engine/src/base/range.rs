@@ -4,9 +4,19 @@
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::prefix_end;
+use neokv_encoding::slot::SlotRange;
 
 /// Maximum bytes of a boundary that is kept in memory.
 const MAX_BOUNDARY: usize = 16 << 10;
+
+/// Stands for no end where RocksDB needs one. No stored key begins with it.
+const END: [u8; 32] = [0xff; 32];
+
+/// Whether a key is one that must not be stored.
+#[inline]
+pub(crate) fn is_reserved(key: &[u8]) -> bool {
+    key.starts_with(&END)
+}
 
 /// The boundary directly after a key.
 pub(crate) fn after(key: &[u8]) -> Vec<u8> {
@@ -41,6 +51,11 @@ impl KeyRange {
         KeyRange { start: prefix.to_vec(), end: prefix_end(prefix) }
     }
 
+    /// All keys that begin with one of these slots, as two big-endian bytes.
+    pub fn of_slots(slots: SlotRange) -> KeyRange {
+        KeyRange::new(slots.start.to_be_bytes(), slots.end.to_be_bytes())
+    }
+
     /// Every key of a family.
     pub fn all() -> KeyRange {
         KeyRange::default()
@@ -58,9 +73,9 @@ impl KeyRange {
     }
 
     /// A bound for calls of RocksDB that know no open end: the range's end, or a key behind every
-    /// key that is stored, because no format begins with that many bytes of 0xff.
+    /// key that is stored.
     pub(crate) fn closed_end(&self) -> &[u8] {
-        if self.end.is_empty() { &[0xff; 32] } else { &self.end }
+        if self.end.is_empty() { &END } else { &self.end }
     }
 
     /// The boundary at which a scan enters it.

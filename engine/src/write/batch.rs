@@ -3,15 +3,6 @@
 //! [`Batch`] is what apply fills: reads through it see its writes over the committed state.
 //! [`LogBatch`] is what the log writer fills: nothing to read.
 //!
-//! ```text
-//! let mut batch = engine.batch();
-//! batch.put(Family::Metadata, &key, record);
-//! batch.savepoint();
-//! batch.delete(Family::Subkey, &row);
-//! batch.rollback()?;                              // forgets the delete, keeps the put
-//! engine.write_behind(vec![batch])?;
-//! ```
-//!
 //! # Where its writes are
 //!
 //! They stand in the row table at once, pending ([`crate::rows::pending`]), so nothing is copied
@@ -36,7 +27,7 @@ use crate::db::Db;
 use crate::error::{EngineError, Result};
 use crate::families::is_deadline;
 use crate::fetch::{RowKeys, fetch};
-use crate::range::{Direction, KeyRange};
+use crate::range::{Direction, KeyRange, is_reserved};
 use crate::read::{Read, Slice};
 use crate::readers::{ReaderTicket, Readers};
 use crate::rows::pending::Pending;
@@ -51,7 +42,30 @@ struct RangeDelete {
 }
 
 /// Writes that are not committed yet: reads through the batch see them. From
-/// [`crate::Engine::batch`].
+/// [`crate::Engine::batch`]. Dropping it undoes them.
+///
+/// ```
+/// use neokv_engine::{Durability, Engine, Family, Options, Read};
+///
+/// # let dir = tempfile::tempdir()?;
+/// let engine = Engine::open(dir.path(), &Options::default())?;
+/// let mut batch = engine.batch();
+/// batch.put(Family::Metadata, "earth", "1 moon");
+/// batch.savepoint();
+/// batch.delete(Family::Metadata, "earth");
+/// batch.rollback()?;
+/// assert!(batch.get(Family::Metadata, b"earth")?.is_some());
+/// assert!(engine.get(Family::Metadata, b"earth")?.is_none());
+///
+/// engine.write(batch, Durability::Synced)?;
+/// assert!(engine.get(Family::Metadata, b"earth")?.is_some());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// # Panics
+///
+/// It is no transaction. A write of a row that another open `Batch` has written panics. Threads
+/// that may write the same keys need a lock, or a [`LogBatch`].
 pub struct Batch<'a> {
     db: &'a Db,
     reads: &'a ReadOptions,
@@ -66,6 +80,7 @@ pub struct Batch<'a> {
     /// See [`Batch::discard`].
     pub(crate) discarded: Vec<(Family, KeyRange)>,
     tracked: TrackedWrites<'a>,
+    pub(crate) has_reserved_key: bool,
 }
 
 /// The tracked rows that a batch writes. For their observer, the writes end when this is dropped.
@@ -131,6 +146,7 @@ impl<'a> Batch<'a> {
             ranges_before: 0,
             discarded: Vec::new(),
             tracked: TrackedWrites::new(table),
+            has_reserved_key: false,
         }
     }
 
@@ -142,6 +158,7 @@ impl<'a> Batch<'a> {
         } else if self.table.observers.tracks(family, key.as_ref()) {
             self.tracked.add(key.as_ref());
         }
+        self.has_reserved_key |= is_reserved(key.as_ref());
         self.table.write(&mut self.pending, family, key.as_ref(), Some(value.as_ref()));
     }
 
@@ -245,7 +262,7 @@ impl<'a> Batch<'a> {
 
     /// Whether its rows can wait in the table: it knows single rows of some families only.
     pub(crate) fn can_wait(&self) -> bool {
-        self.ranges.is_empty() && self.table.keeps_all(&self.pending)
+        self.ranges.is_empty() && !self.has_reserved_key && self.table.keeps_all(&self.pending)
     }
 
     /// Takes its rows out: they are not taken back any more when the batch is dropped.
@@ -312,17 +329,24 @@ impl std::fmt::Debug for Batch<'_> {
     }
 }
 
-/// Writes without an index, for the log writer. From [`crate::Engine::log_batch`].
+/// Writes that cannot be read before they are committed. From [`crate::Engine::log_batch`]. Any
+/// number of them may write the same rows; the last commit wins.
 pub struct LogBatch {
     db: Arc<Db>,
     pub(crate) raw: WriteBatch,
     /// What it changes in the families that the row table keeps.
     pub(crate) changed: Direct,
+    pub(crate) has_reserved_key: bool,
 }
 
 impl LogBatch {
     pub(crate) fn new(db: Arc<Db>) -> LogBatch {
-        LogBatch { db, raw: WriteBatch::default(), changed: Direct::default() }
+        LogBatch {
+            db,
+            raw: WriteBatch::default(),
+            changed: Direct::default(),
+            has_reserved_key: false,
+        }
     }
 
     /// The same batch, which must be empty, with room for about this many bytes. A batch that grows
@@ -336,7 +360,7 @@ impl LogBatch {
     pub(crate) fn sized(db: Arc<Db>, bytes: usize) -> LogBatch {
         // Keys, headers and the note of what is synced come on top.
         let raw = WriteBatch::with_capacity_bytes(bytes + bytes / 8 + 512);
-        LogBatch { db, raw, changed: Direct::default() }
+        LogBatch { db, raw, changed: Direct::default(), has_reserved_key: false }
     }
 
     /// Sets `key` in family `raft_log` to `head` followed by `rest`, without joining them first.
@@ -353,6 +377,7 @@ impl LogBatch {
             let row = (family, key.as_ref().to_vec(), Some(value.as_ref().to_vec()));
             self.changed.rows.push(row);
         }
+        self.has_reserved_key |= is_reserved(key.as_ref());
         self.raw.put_cf(&self.db.handle(family), key, value);
     }
 
@@ -392,6 +417,7 @@ impl LogBatch {
     /// Forgets everything and keeps the memory.
     pub fn clear(&mut self) {
         self.changed = Direct::default();
+        self.has_reserved_key = false;
         self.raw.clear();
     }
 }
