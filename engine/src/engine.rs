@@ -1,8 +1,8 @@
 //! The open store.
 //!
 //! [`Engine`] is a cheap clone of one open directory. Opening takes four steps: claim the
-//! directory ([`crate::marker`]), read the write-ahead log for damage ([`crate::recovery`]), open
-//! RocksDB, start the orphan filter ([`crate::orphans`]).
+//! directory ([`crate::disk::marker`]), read the write-ahead log for damage ([`crate::recovery`]),
+//! open RocksDB, start the orphan filter ([`crate::engine::orphans`]).
 //!
 //! # Closing
 //!
@@ -21,13 +21,19 @@
 //! What [`Engine::write_behind`] is given is in memory until it is drained. Whoever calls it can
 //! make the write again: the Raft log has it.
 
+pub(crate) mod cached_read;
 mod compactor;
 mod current_log;
+pub mod debt;
 mod filters;
+pub mod identity;
+pub(crate) mod maintenance;
 mod observers;
 mod open;
+pub(crate) mod orphans;
 mod reads;
 mod secondary;
+pub(crate) mod stats;
 mod write_behind;
 
 use std::path::{Path, PathBuf};
@@ -37,30 +43,30 @@ use neokv_encoding::family::Family;
 use parking_lot::Mutex;
 use rocksdb::{DB, ReadOptions, WriteBatch, WriteOptions};
 
-use crate::ballast::Ballast;
-use crate::batch::{Batch, LogBatch, TrackedWrites};
-use crate::budget::{ReadBudget, Tier};
-use crate::budgeted_read::BudgetedRead;
-use crate::db::Db;
-use crate::error::{EngineError, Result};
-use crate::families::Shared;
-use crate::health::{Health, HealthState};
-use crate::marker::{self, DirLock};
-use crate::migrate;
-use crate::misses::Credit;
-use crate::options::Options;
-use crate::orphans::{self, OrphanControl, OrphanGuard};
-use crate::padding::Padding;
-use crate::range::KeyRange;
+use self::orphans::{OrphanControl, OrphanGuard};
+use crate::base::error::{EngineError, Result};
+use crate::base::options::Options;
+use crate::base::range::KeyRange;
+use crate::disk::ballast::Ballast;
+use crate::disk::marker::{self, DirLock};
+use crate::disk::reserve::SmallDisk;
 use crate::read::Slice;
-use crate::read_probe::may_read_file;
-use crate::readers::Readers;
+use crate::read::budget::{ReadBudget, Tier};
+use crate::read::budgeted_read::BudgetedRead;
+use crate::read::snapshot::Snapshot;
 use crate::recovery;
-use crate::reserve::SmallDisk;
+use crate::recovery::migrate;
+use crate::recovery::padding::Padding;
+use crate::recovery::synced::{LogFinder, SyncedNotes};
+use crate::rocks::db::Db;
+use crate::rocks::families::Shared;
+use crate::rocks::health::{Health, HealthState};
+use crate::rocks::misses::Credit;
+use crate::rocks::read_probe::may_read_file;
 use crate::rows::pending::Pending;
+use crate::rows::readers::Readers;
 use crate::rows::{Behind, Direct, RowTable};
-use crate::snapshot::Snapshot;
-use crate::synced::{LogFinder, SyncedNotes};
+use crate::write::batch::{Batch, LogBatch, TrackedWrites};
 
 use self::compactor::{Compactions, Compactor};
 use self::open::Parts;
@@ -160,7 +166,7 @@ impl Drop for Inner {
 
 impl Engine {
     /// Opens the store in `dir` for reading and writing, and makes one if the directory is empty or
-    /// absent. A store of format 1 is migrated first ([`crate::migrate`]).
+    /// absent. A store of format 1 is migrated first ([`crate::recovery::migrate`]).
     ///
     /// # Errors
     /// The directory is in use, holds something else, has another format, or its data are damaged.
@@ -422,7 +428,8 @@ impl Engine {
     /// Runs a write, if there is one, and the sync after it, and notes failures for
     /// [`Engine::health`].
     ///
-    /// The sync comes second so that the other writer goes on during it: see [`crate::families`].
+    /// The sync comes second so that the other writer goes on during it: see
+    /// [`crate::rocks::families`].
     fn writing(&self, batch: Option<WriteBatch>, durability: Durability) -> Result<()> {
         let Some(notes) = &self.0.notes else {
             return Err(EngineError::Invalid { detail: "the store is open read-only".into() });

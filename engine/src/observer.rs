@@ -11,8 +11,8 @@ use std::sync::{Arc, OnceLock};
 
 use neokv_encoding::family::Family;
 
-use crate::error::{EngineError, Result};
-use crate::range::KeyRange;
+use crate::base::error::{EngineError, Result};
+use crate::base::range::KeyRange;
 
 const MAX_OBSERVERS: usize = 8;
 

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::clock::Clock;
-use crate::fence::Fence;
-use crate::level::ActiveLevel;
-use crate::monitor::Monitor;
+use crate::base::clock::Clock;
+use crate::base::level::ActiveLevel;
+use crate::health::fence::Fence;
+use crate::health::monitor::Monitor;
 
 /// When an appended entry counts as durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -27,7 +27,7 @@
 //!
 //! A read is shorter: [`Region::read_now`] is a few atomic loads where the replica is the only
 //! voter, and [`Region::read_index`] joins a round of confirmation where there are more
-//! ([`mod@read`]). [`Region::read_index_from_leader`] works on followers, too. All name the epoch
+//! (`group::read`). [`Region::read_index_from_leader`] works on followers, too. All name the epoch
 //! that the caller routed by, and the read itself goes through the Region, which looks at its epoch
 //! once more when the work is done.
 //!
@@ -52,42 +52,20 @@
 //!
 //! | module | what it is |
 //! | --- | --- |
-//! | `mailbox`, `task`, `blocking`, `panics`, `random`, `metrics` | plumbing |
-//! | `backoff` | retries, also for the crates above |
-//! | `clock` | the one clock of a store |
-//! | `region_clock` | the time of one Region |
-//! | `overtaking` | reads that do not wait for a long evaluation |
-//! | [`state_file`] | small files that are replaced atomically |
-//! | `level` | the active format level |
-//! | [`fence`] | keeps stale and cloned directories out |
-//! | [`monitor`] | what other stores report, and whether this one may lead |
-//! | `config`, `error` | settings, errors |
-//! | `changes` | what apply has changed, for an observer |
-//! | `flow` | the rate at which writes are admitted |
-//! | `loader` | bringing the rows of commands into memory |
-//! | `attachments` | what the evaluator must know of the clients of commands |
-//! | `machine`, `evaluator`, `check` | the seams to the state machine |
-//! | `runtime` | the tasks, timers and channels that openraft runs on |
-//! | `types` | openraft's types, and the bridge to stored ones |
-//! | `ranges`, `records` | arithmetic on key ranges, the records of Regions |
-//! | `ownership` | ranges that change hands |
-//! | `space` | waiting for a full disk |
+//! | `base` | errors, metrics, tasks and clocks |
+//! | `health` | whether a store may vote, lead and take writes |
+//! | `config` | settings |
+//! | `machine` | the seams to the state machine, and the loading of its rows |
 //! | [`inspection`] | what tools ask of a running store, and the events that it keeps for them |
-//! | `sleep` | whether a replica hibernates |
-//! | `published`, `shape` | what readers of a Region see |
-//! | `transport` | messages between stores, in one process or over gRPC |
+//! | `state` | what a store knows of each Region |
+//! | [`transport`] | messages between stores, in one process or over gRPC |
 //! | `log` | the logs of all groups |
 //! | `apply` | from the log to the data |
-//! | `snapshot` | a Region's data as files |
-//! | `digest` | a Region's data in one number |
-//! | `group` | one Raft group: openraft and its traits |
-//! | `read`, `propose` | where reads and writes enter |
+//! | `snapshot` | a Region's data as files, and as one number |
+//! | `group` | one Raft group: openraft, and where reads and writes enter it |
 //! | `region` | one replica, as its users see it |
 //! | `store` | all replicas and what they share |
-//! | `operation` | what changes a Region itself |
-//! | `reconcile` | replicas that the routes give to a store, or take from it |
-//! | `open` | how a store opens |
-//! | `replay` | what a start applies, for tools |
+//! | `operation` | what opens a store, and what changes a Region itself |
 //!
 //! # Example
 //!
@@ -101,75 +79,49 @@
 mod testing;
 
 pub(crate) mod apply;
-mod attachments;
-mod backoff;
-mod blocking;
-mod changes;
-mod check;
-mod clock;
+mod base;
 mod config;
-pub(crate) mod digest;
-mod error;
-mod evaluator;
-pub mod fence;
-pub mod flow;
 pub(crate) mod group;
+mod health;
 pub mod inspection;
-mod level;
-pub mod loader;
 pub(crate) mod log;
 mod machine;
-mod mailbox;
-pub mod metrics;
-pub mod monitor;
-mod open;
 mod operation;
-mod overtaking;
-mod ownership;
-mod panics;
-pub(crate) mod propose;
-pub(crate) mod published;
-mod random;
-mod ranges;
-pub(crate) mod read;
-mod reconcile;
-mod records;
 mod region;
-mod region_clock;
-mod replay;
-mod runtime;
-pub(crate) mod shape;
-mod sleep;
 pub(crate) mod snapshot;
-mod space;
-pub mod state_file;
+mod state;
 mod store;
-pub mod task;
 pub mod transport;
-pub(crate) mod types;
 
-pub use attachments::Attachments;
-pub use backoff::Backoff;
-pub use blocking::{block_on, delay_at, spawn_blocking};
-pub use changes::{ChangeFeed, DataChange};
-pub use check::{CheckError, check_machine};
-pub use clock::{Clock, SystemTimeSource, TimeSource};
+pub use base::backoff::Backoff;
+pub use base::blocking::{block_on, delay_at, spawn_blocking};
+pub use base::clock::{Clock, SystemTimeSource, TimeSource};
+pub use base::error::{Action, ProposeError, ReadError, StoreError};
+pub use base::level::ActiveLevel;
+pub use base::metrics;
+pub use base::overtaking::Overtaking;
+pub use base::random::SplitMix64;
+pub use base::state_file;
+pub use base::task;
 pub use config::{Config, Execution, FatalError, FatalHook, SyncMode};
-pub use error::{Action, ProposeError, ReadError, StoreError};
-pub use evaluator::Projection;
-pub use evaluator::{Evaluation, EvaluationContext, Evaluator};
-pub use level::ActiveLevel;
+pub use group::propose::{Caller, Done, Progress};
+pub use group::read::ReadPoint;
+pub use health::fence;
+pub use health::flow;
+pub use health::monitor;
 pub use machine::RegionEvent;
+pub use machine::attachments::Attachments;
+pub use machine::changes::{ChangeFeed, DataChange};
+pub use machine::check::{CheckError, check_machine};
+pub use machine::evaluator::Projection;
+pub use machine::evaluator::{Evaluation, EvaluationContext, Evaluator};
+pub use machine::loader;
 pub use machine::{ApplyContext, ApplyError, Leadership, Outcome, Stamp, StateMachine};
 pub use operation::lifecycle::record_restored;
+pub use operation::reconcile::reconcile;
+pub use operation::replay::{Replayed, replay};
 pub use operation::split::SplitPlan;
-pub use overtaking::Overtaking;
-pub use propose::{Caller, Done, Progress};
-pub use random::SplitMix64;
-pub use read::ReadPoint;
-pub use reconcile::reconcile;
 pub use region::Trouble;
 pub use region::{Region, Role, Status};
-pub use replay::{Replayed, replay};
 pub use store::{SlotTable, Store};
 pub use transport::comparison::{Consistency, ReplicaDigest};

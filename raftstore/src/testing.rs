@@ -12,14 +12,14 @@ use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Engine, KeyRange, Options};
 
 use crate::apply::{Applier, ApplierParts};
-use crate::clock::Clock;
+use crate::base::clock::Clock;
+use crate::base::region_clock::RegionClock;
+use crate::health::space::SpaceAlarm;
 use crate::machine::{ApplyContext, ApplyError, Outcome, StateMachine};
 use crate::operation::Dispatch;
-use crate::published::{Published, StartPoint};
-use crate::records;
-use crate::region_clock::RegionClock;
-use crate::shape::{Routes, Shape};
-use crate::space::SpaceAlarm;
+use crate::state::published::{Published, StartPoint};
+use crate::state::records;
+use crate::state::shape::{Routes, Shape};
 
 /// What machines without commands have in common.
 macro_rules! no_commands {

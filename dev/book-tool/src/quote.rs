@@ -3,8 +3,8 @@
 //! A comment before a block says where it comes from:
 //!
 //! ```text
-//! <!-- source: engine/src/space.rs from `pub fn space(` -->
-//! <!-- source: engine/src/space.rs from `let free =` to `let total =` -->
+//! <!-- source: engine/src/space/mod.rs from `pub fn space(` -->
+//! <!-- source: engine/src/space/mod.rs from `let free =` to `let total =` -->
 //! ```
 //!
 //! The first form takes a whole item or statement, so the source needs no markers. mdBook's

@@ -83,7 +83,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "a power failure needs every witness",
         seeds: (100, "for good, power of the meta leader"),
-        edits: &[["raftstore/src/fence.rs", "!waived.contains(store)", "true"]],
+        edits: &[["raftstore/src/health/fence.rs", "!waived.contains(store)", "true"]],
     },
     Bug {
         name: "each meta leader counts silence from zero",
@@ -103,7 +103,11 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "a leader reads without a quorum",
         seeds: (100, ""),
-        edits: &[["raftstore/src/published.rs", "self.serving() && self.sole()", "self.serving()"]],
+        edits: &[[
+            "raftstore/src/state/published.rs",
+            "self.serving() && self.sole()",
+            "self.serving()",
+        ]],
     },
     Bug {
         name: "entries are acknowledged without a sync",
@@ -175,7 +179,7 @@ pub const BUGS: &[Bug] = &[
         name: "a read takes a refusal for a confirmation",
         seeds: (100, ""),
         edits: &[[
-            "raftstore/src/read/confirm.rs",
+            "raftstore/src/group/read/confirm.rs",
             "is_quorum(&|peer| self.yes.contains(peer))",
             "is_quorum(&|peer| !self.open.contains(peer))",
         ]],
@@ -207,7 +211,7 @@ pub const BUGS: &[Bug] = &[
         name: "a follower reads before it has applied",
         seeds: (100, ""),
         edits: &[[
-            "raftstore/src/read.rs",
+            "raftstore/src/group/read.rs",
             "self.wait_applied(confirmed.index)",
             "self.wait_applied(0)",
         ]],
@@ -244,7 +248,7 @@ pub const BUGS: &[Bug] = &[
         name: "an evaluation forgets unapplied rows",
         seeds: (100, "append"),
         edits: &[[
-            "raftstore/src/propose/proposer/chain.rs",
+            "raftstore/src/group/propose/proposer/chain.rs",
             "self.applied.load(Ordering::Acquire)",
             "end.projection.rows.writes()",
         ]],
@@ -292,7 +296,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "an overtaken evaluation is not repeated",
         seeds: (100, "leases"),
-        edits: &[["raftstore/src/overtaking.rs", "live_until_ms <= state.passed_ms", "false"]],
+        edits: &[["raftstore/src/base/overtaking.rs", "live_until_ms <= state.passed_ms", "false"]],
     },
     Bug {
         name: "a follower's expiry is not settled",
@@ -398,13 +402,17 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "compaction ignores open readers",
         seeds: (100, "ColdCache"),
-        edits: &[["engine/src/orphans.rs", "self.control.readers.left_before(view.mark)", "true"]],
+        edits: &[[
+            "engine/src/engine/orphans.rs",
+            "self.control.readers.left_before(view.mark)",
+            "true",
+        ]],
     },
     Bug {
         name: "compaction takes a live row for an orphan",
         seeds: (100, "model"),
         edits: &[[
-            "engine/src/orphans.rs",
+            "engine/src/engine/orphans.rs",
             "collection.version == version",
             "collection.version == version && collection.size < 256",
         ]],
@@ -412,13 +420,13 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "compaction drops every row of a collection",
         seeds: (10, ""),
-        edits: &[["engine/src/orphans.rs", "view.is_dead(&row).unwrap_or(false)", "true"]],
+        edits: &[["engine/src/engine/orphans.rs", "view.is_dead(&row).unwrap_or(false)", "true"]],
     },
     Bug {
         name: "a write that got BUSY stays in the queue",
         seeds: (100, "overloaded"),
         edits: &[[
-            "raftstore/src/propose/proposer/admission.rs",
+            "raftstore/src/group/propose/proposer/admission.rs",
             "refuse::<M>(shed, &ProposeError::Busy { region, waiting })",
             "for mut it in shed { it.answer.send(Err(ProposeError::Busy { region, waiting })); \
              self.queue.lock().push(it); }",
@@ -455,7 +463,7 @@ pub const BUGS: &[Bug] = &[
         name: "a write invalidates only its first key",
         seeds: (100, "cache"),
         edits: &[[
-            "raftstore/src/changes.rs",
+            "raftstore/src/machine/changes.rs",
             "observer(list)",
             "observer(&list[..list.len().min(1)])",
         ]],

@@ -4,7 +4,7 @@ use crate::bugs::Bug;
 
 /// A copy of a directory passes for its original. This guard would hide the loss of others.
 const IGNORE_COPIES: [&str; 3] = [
-    "raftstore/src/fence/waiver.rs",
+    "raftstore/src/health/fence/waiver.rs",
     "Waiver { is_copy, stores }",
     "Waiver { is_copy: false, stores }",
 ];
@@ -16,7 +16,7 @@ pub const COPY_BUGS: &[Bug] = &[
         edits: &[
             IGNORE_COPIES,
             [
-                "raftstore/src/fence.rs",
+                "raftstore/src/health/fence.rs",
                 "awaited.is_empty() || others.all(|store| !awaited.contains(&store))",
                 "true",
             ],

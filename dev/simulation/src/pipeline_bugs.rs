@@ -37,7 +37,7 @@ pub const PIPELINE_BUGS: &[Bug] = &[
         name: "a pipeline's reads count without their entry",
         seeds: (100, ""),
         edits: &[[
-            "raftstore/src/propose/proposer/evaluate.rs",
+            "raftstore/src/group/propose/proposer/evaluate.rs",
             "self.release(entry, pending, has_effect)",
             "self.release(entry, pending, true)",
         ]],
@@ -45,7 +45,11 @@ pub const PIPELINE_BUGS: &[Bug] = &[
     Bug {
         name: "a pipeline without changes needs no quorum",
         seeds: (100, ""),
-        edits: &[["raftstore/src/propose/proposer/evaluate.rs", "!pending.shows_data", "true"]],
+        edits: &[[
+            "raftstore/src/group/propose/proposer/evaluate.rs",
+            "!pending.shows_data",
+            "true",
+        ]],
     },
     Bug {
         name: "a pipeline's reads are not tracked",

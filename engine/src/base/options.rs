@@ -1,7 +1,7 @@
 //! What an operator may tune, as plain numbers with units.
 //!
 //! The defaults fit a small machine: two cores, a few gigabytes of memory, an SSD. Everything else
-//! about RocksDB is decided in [`crate::families`], next to the reasons.
+//! about RocksDB is decided in [`crate::rocks::families`], next to the reasons.
 
 use std::num::NonZeroU64;
 

@@ -17,9 +17,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::error::{EngineError, Result};
-use crate::families::BEHIND_DIR;
-use crate::marker;
+use crate::base::error::{EngineError, Result};
+use crate::disk::marker;
+use crate::rocks::families::BEHIND_DIR;
 
 /// What is in a directory: each file's length, and when it was changed last.
 type Listing = BTreeMap<OsString, (u64, SystemTime)>;

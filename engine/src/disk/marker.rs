@@ -16,9 +16,9 @@ use neokv_encoding::marker::{self, Marker};
 use neokv_encoding::synced::Tag;
 use rustix::fs::{FlockOperation, flock};
 
-use crate::error::{EngineError, Result};
-use crate::permissions::{PRIVATE_FILE, create_private_dir};
-use crate::staging;
+use crate::base::error::{EngineError, Result};
+use crate::disk::permissions::{PRIVATE_FILE, create_private_dir};
+use crate::disk::staging;
 
 /// Where the system gives random bytes.
 const RANDOM: &str = "/dev/urandom";
@@ -151,8 +151,8 @@ fn refuse_foreign(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Reads an identity record ([`crate::identity`]) and checks that this release supports its format
-/// level.
+/// Reads an identity record ([`crate::engine::identity`]) and checks that this release supports its
+/// format level.
 ///
 /// # Errors
 /// The record is damaged, or of another format version.

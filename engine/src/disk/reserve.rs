@@ -4,7 +4,7 @@ use std::path::Path;
 
 use rustix::fs::statvfs;
 
-use crate::options::Options;
+use crate::base::options::Options;
 use crate::simulation;
 
 /// The reserve that the default sizes of buffers and files need.

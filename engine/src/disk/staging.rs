@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 
-use crate::error::{EngineError, Result};
-use crate::permissions::{PRIVATE_FILE, create_private_dir};
+use crate::base::error::{EngineError, Result};
+use crate::disk::permissions::{PRIVATE_FILE, create_private_dir};
 
 /// The subdirectory in which the store is built.
 const STAGING: &str = "neokv-restoring";

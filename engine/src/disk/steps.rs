@@ -18,7 +18,7 @@
 
 use std::collections::HashSet;
 
-use crate::range::{KeyRange, after};
+use crate::base::range::{KeyRange, after};
 
 /// The last level.
 pub(crate) const LAST: usize = 6;

@@ -5,11 +5,11 @@ use std::cell::Cell;
 use neokv_encoding::family::Family;
 use rocksdb::ErrorKind;
 
-use crate::cursor::Cursor;
+use crate::base::error::{EngineError, Result};
+use crate::base::range::{Direction, KeyRange};
 use crate::engine::{Engine, Inner};
-use crate::error::{EngineError, Result};
-use crate::fetch::{RowKeys, fetch};
-use crate::range::{Direction, KeyRange};
+use crate::read::cursor::Cursor;
+use crate::read::fetch::{RowKeys, fetch};
 use crate::read::{Read, Slice};
 use crate::simulation::{self, Place};
 

@@ -6,8 +6,8 @@ use std::io;
 use neokv_encoding::level;
 
 use super::Engine;
-use crate::error::{Result, says_log_failed_before};
-use crate::{padding, recovery, wal};
+use crate::base::error::{Result, says_log_failed_before};
+use crate::{recovery, recovery::padding, recovery::wal};
 
 impl Engine {
     /// The number of the log that holds a write.
@@ -19,7 +19,8 @@ impl Engine {
         self.0.db.raw().get_current_wal_file().ok().map(|log| log.log_number())
     }
 
-    /// Appends zeros to the current log if they make the next syncs cheaper ([`crate::padding`]).
+    /// Appends zeros to the current log if they make the next syncs cheaper
+    /// ([`crate::recovery::padding`]).
     pub(super) fn pad_log(&self) {
         if self.0.lock.as_ref().is_some_and(|lock| lock.level() >= level::PADDED_WAL)
             && !self.0.health.has_failed()

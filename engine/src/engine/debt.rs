@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 use neokv_encoding::family::Family;
 use rocksdb::properties;
 
+use crate::base::error::Result;
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::families;
-use crate::level0::{self, Level0};
+use crate::rocks::families;
+use crate::rocks::level0::{self, Level0};
 use crate::rows::Deadlines;
 
 /// The depth of level 0 beyond that at which it is compacted, at 0% and at 100% of debt.
@@ -111,7 +111,7 @@ mod tests {
     use neokv_encoding::level;
 
     use super::*;
-    use crate::options::Options;
+    use crate::base::options::Options;
 
     /// A slot in each partition.
     const SLOTS: [u16; 4] = [4095, 4096, 12_287, 16_383];
@@ -144,7 +144,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let options = Options { dirty_bytes: 1 << 20, ..Options::default() };
         let engine = Engine::open(dir.path(), &options).unwrap();
-        crate::identity::raise_format_level(&engine, level).unwrap();
+        crate::engine::identity::raise_format_level(&engine, level).unwrap();
         resize(&engine, 16 << 20);
         (dir, engine)
     }

@@ -5,9 +5,9 @@ use neokv_encoding::key::prefix_end;
 use rocksdb::ReadOptions;
 
 use super::Engine;
-use crate::error::Result;
-use crate::families;
-use crate::range::KeyRange;
+use crate::base::error::Result;
+use crate::base::range::KeyRange;
+use crate::rocks::families;
 use crate::rows::{Build, SHARDS};
 
 /// What a seek past a collection counts as, in bytes.

@@ -18,10 +18,10 @@ use neokv_encoding::key::IDENTITY;
 use neokv_encoding::level;
 use neokv_encoding::synced::Tag;
 
+use crate::base::error::{EngineError, Result};
+use crate::disk::marker;
 use crate::engine::{Durability, Engine};
-use crate::error::{EngineError, Result};
-use crate::marker;
-use crate::synced::SyncedSequence;
+use crate::recovery::synced::SyncedSequence;
 
 /// The identity that the store was given, or `None` before it joined a cluster.
 ///

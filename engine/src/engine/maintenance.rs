@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 use neokv_encoding::family::Family;
 use rocksdb::{FlushOptions, WaitForCompactOptions, properties};
 
+use crate::base::error::Result;
+use crate::base::range::KeyRange;
 use crate::engine::{Durability, Engine};
-use crate::error::Result;
-use crate::families;
-use crate::range::KeyRange;
+use crate::rocks::families;
 
 /// Free bytes with which a file system still creates a file.
 const NEW_FILE_BYTES: usize = 256 << 10;

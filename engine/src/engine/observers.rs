@@ -6,11 +6,11 @@ use std::sync::Arc;
 use neokv_encoding::family::Family;
 
 use super::{Durability, Engine};
-use crate::batch::TrackedWrites;
-use crate::error::Result;
+use crate::base::error::Result;
+use crate::base::range::Direction;
 use crate::observer::{LocalRows, Observer};
-use crate::range::Direction;
 use crate::read::Read;
+use crate::write::batch::TrackedWrites;
 
 impl Engine {
     /// Attaches an observer until the engine closes. Do so before the first batch.

@@ -11,21 +11,21 @@ use rocksdb::{DB, ReadOptions, WriteOptions};
 use super::compactor::{Compactions, Compactor};
 use super::write_behind::{WriteBehind, files};
 use super::{Engine, Handle, Inner, Mode};
-use crate::ballast::Ballast;
-use crate::db::Db;
-use crate::error::{EngineError, Result};
-use crate::families::{self, Shared};
-use crate::health::{HealthState, Listener};
-use crate::marker::{self, DirLock};
-use crate::misses::Credit;
-use crate::options::Options;
-use crate::orphans::OrphanControl;
-use crate::padding::Padding;
-use crate::readers::Readers;
-use crate::reserve::{self, SmallDisk};
+use crate::base::error::{EngineError, Result};
+use crate::base::options::Options;
+use crate::disk::ballast::Ballast;
+use crate::disk::marker::{self, DirLock};
+use crate::disk::reserve::{self, SmallDisk};
+use crate::engine::orphans::OrphanControl;
+use crate::recovery::padding::Padding;
+use crate::recovery::synced::{LogFinder, SyncedNotes};
+use crate::rocks::db::Db;
+use crate::rocks::families::{self, Shared};
+use crate::rocks::health::{HealthState, Listener};
+use crate::rocks::misses::Credit;
+use crate::rows::readers::Readers;
 use crate::rows::{Bounds, RowTable};
 use crate::simulation;
-use crate::synced::{LogFinder, SyncedNotes};
 
 /// What is made before RocksDB opens and kept after.
 pub(super) struct Parts {

@@ -18,7 +18,7 @@
 //!    of the row's slot. A row written after the view was taken is not in the view either, and is
 //!    not deleted.
 //! 3. **No reader looks at an older state**: every reader that was open when the view was taken has
-//!    left ([`crate::readers`]).
+//!    left ([`crate::rows::readers`]).
 //! 4. **No snapshot is being installed**: during an install the metadata and the rows of a range do
 //!    not match ([`crate::Engine::hold_orphans`]).
 //! 5. The newest metadata does not carry V. This follows from 1; it is checked all the same,
@@ -58,11 +58,11 @@ use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilt
 use rocksdb::{ColumnFamilyDescriptor, CompactionDecision, ReadOptions};
 use self_cell::self_cell;
 
-use crate::db::Db;
-use crate::error::{EngineError, Result};
-use crate::families::{self, Shared};
-use crate::readers::Readers;
-use crate::snapshot::Snapshot;
+use crate::base::error::{EngineError, Result};
+use crate::read::snapshot::Snapshot;
+use crate::rocks::db::Db;
+use crate::rocks::families::{self, Shared};
+use crate::rows::readers::Readers;
 
 /// All families with their options; those of collections get the orphan filter.
 pub(crate) fn descriptors(
@@ -184,7 +184,7 @@ self_cell!(
 /// The store at one moment: metadata, and the clock of every Region.
 struct View {
     frozen: FrozenDb,
-    /// Drawn after the snapshot was taken: see [`crate::readers`].
+    /// Drawn after the snapshot was taken: see [`crate::rows::readers`].
     mark: u64,
     clocks: Vec<(SlotRange, u64)>,
     /// The outcome of the sync that the first orphan asked for.

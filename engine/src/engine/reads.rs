@@ -3,9 +3,9 @@
 use neokv_encoding::family::Family;
 
 use super::{Engine, Inner};
-use crate::cursor::Cursor;
-use crate::error::Result;
-use crate::range::{Direction, KeyRange};
+use crate::base::error::Result;
+use crate::base::range::{Direction, KeyRange};
+use crate::read::cursor::Cursor;
 use crate::read::{Read, Slice};
 
 impl Read for Engine {

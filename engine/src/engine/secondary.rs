@@ -2,8 +2,8 @@
 //!
 //! RocksDB's secondary instance reads each write-ahead log to the end of the file, and later goes
 //! on from there. It would pass the zeros that the owner is about to overwrite
-//! ([`crate::padding`]), and miss those writes. So it reads copies of the logs, which end where the
-//! records end.
+//! ([`crate::recovery::padding`]), and miss those writes. So it reads copies of the logs, which end
+//! where the records end.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
@@ -12,10 +12,10 @@ use std::path::Path;
 use rocksdb::DB;
 
 use super::{Engine, Mode, Parts};
-use crate::error::{EngineError, Result};
-use crate::permissions::create_private_dir;
-use crate::wal::{self, BLOCK, HEADER};
-use crate::{marker, orphans, recovery};
+use crate::base::error::{EngineError, Result};
+use crate::disk::permissions::create_private_dir;
+use crate::recovery::wal::{self, BLOCK, HEADER};
+use crate::{disk::marker, engine::orphans, recovery};
 
 /// How often catching up is tried while the owner changes its list of files.
 const ATTEMPTS: usize = 20;

@@ -11,9 +11,9 @@ use neokv_encoding::slot::SlotRange;
 use rocksdb::properties::{self, PropName};
 use rocksdb::statistics::Ticker;
 
+use crate::base::histogram::Histogram;
 use crate::engine::Engine;
-use crate::histogram::Histogram;
-use crate::orphans::OrphanStats;
+use crate::engine::orphans::OrphanStats;
 use crate::rows::Deadlines;
 use crate::rows::RowStats;
 

@@ -7,7 +7,7 @@ use std::cell::Cell;
 
 use rocksdb::ErrorKind;
 
-use crate::error::{EngineError, Result};
+use crate::base::error::{EngineError, Result};
 use crate::simulation::{self, Place};
 
 /// What a look-up and a seek count as, in rows: about as long as each takes compared with a step to

@@ -20,13 +20,13 @@ use neokv_encoding::family::Family;
 use neokv_encoding::slot::SlotRange;
 use rocksdb::ReadTier;
 
-use crate::budget::{ReadBudget, Remaining, Tier};
-use crate::cursor::Cursor;
-use crate::error::Result;
-use crate::range::{Direction, KeyRange};
+use crate::base::error::Result;
+use crate::base::range::{Direction, KeyRange};
+use crate::read::budget::{ReadBudget, Remaining, Tier};
+use crate::read::cursor::Cursor;
+use crate::read::snapshot::Snapshot;
+use crate::read::source::Caching;
 use crate::read::{Read, Slice};
-use crate::snapshot::Snapshot;
-use crate::source::Caching;
 
 /// A snapshot that refuses to read more than a [`ReadBudget`]. From
 /// [`crate::Engine::budgeted_read`] or [`crate::Engine::read_within`].

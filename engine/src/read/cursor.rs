@@ -7,7 +7,7 @@
 //! The bounds are given to RocksDB, so that a walk past the end never reads the next collection's
 //! blocks or tombstones.
 //!
-//! [`crate::scan`] tells where the rows come from.
+//! [`crate::read::scan`] tells where the rows come from.
 
 mod overlaid;
 mod row_key;
@@ -16,15 +16,15 @@ use neokv_encoding::family::Family;
 
 pub(crate) use self::overlaid::{OverlayRows, WrittenRow};
 pub(crate) use self::row_key::RowKey;
-use crate::budget::Remaining;
-use crate::db::Db;
-use crate::error::Result;
-use crate::foreign::ForeignRows;
-use crate::range::{Direction, KeyRange};
-use crate::readers::Readers;
+use crate::base::error::Result;
+use crate::base::range::{Direction, KeyRange};
+use crate::read::budget::Remaining;
+use crate::read::foreign::ForeignRows;
+use crate::read::scan::Scan;
+use crate::read::source::{Caching, Source, State};
+use crate::rocks::db::Db;
+use crate::rows::readers::Readers;
 use crate::rows::{OpenRead, RowTable, Scanner};
-use crate::scan::Scan;
-use crate::source::{Caching, Source, State};
 
 /// Where the cursor stands relative to what the caller has seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

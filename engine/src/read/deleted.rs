@@ -6,7 +6,7 @@ use std::ops::Bound::{Included, Unbounded};
 
 use rocksdb::{PerfContext, PerfMetric};
 
-use crate::range::{Direction, KeyRange, around};
+use crate::base::range::{Direction, KeyRange, around};
 
 /// Maximum bytes of the runs in one column family. Beyond it they are all forgotten.
 const MAX_BYTES: usize = 256 << 10;

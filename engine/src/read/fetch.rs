@@ -8,8 +8,8 @@ use std::time::Instant;
 use neokv_encoding::family::Family;
 use rocksdb::ReadOptions;
 
-use crate::db::Db;
-use crate::read_probe::may_read_file;
+use crate::rocks::db::Db;
+use crate::rocks::read_probe::may_read_file;
 use crate::rows::RowTable;
 
 /// Maximum keys of one MultiGet. Their blocks stay pinned meanwhile.

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 
-use crate::error::Result;
-use crate::range::{Direction, KeyRange};
+use crate::base::error::Result;
+use crate::base::range::{Direction, KeyRange};
 
 /// What an [`Overlay`](crate::Overlay) can read in place of its snapshot. Calls may block.
 pub trait ForeignRows: Sync {

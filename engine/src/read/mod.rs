@@ -12,15 +12,26 @@
 //! the row table; rows of up to a kibibyte are copied out of the table. Range reads go through a
 //! [`crate::Cursor`].
 
+pub(crate) mod budget;
+pub(crate) mod budgeted_read;
+pub(crate) mod cursor;
+pub(crate) mod deleted;
+pub(crate) mod fetch;
+pub(crate) mod foreign;
+pub(crate) mod scan;
+pub(crate) mod snapshot;
+pub(crate) mod source;
+pub(crate) mod stored;
+
 use std::ops::Deref;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::slot::SlotRange;
 use rocksdb::DBPinnableSlice;
 
-use crate::cursor::{Cursor, Iter};
-use crate::error::Result;
-use crate::range::{Direction, KeyRange};
+use crate::base::error::Result;
+use crate::base::range::{Direction, KeyRange};
+use crate::read::cursor::{Cursor, Iter};
 use crate::rows::{RowTable, Value};
 
 /// A value, where RocksDB or the row table holds it. Keep it short: it may hold a cache block in

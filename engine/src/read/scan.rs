@@ -18,15 +18,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::budget::Remaining;
-use crate::deleted::tombstones_skipped;
-use crate::error::Result;
-use crate::foreign::ForeignRows;
-use crate::range::{Direction, KeyRange};
+use crate::base::error::Result;
+use crate::base::range::{Direction, KeyRange};
+use crate::read::budget::Remaining;
+use crate::read::deleted::tombstones_skipped;
+use crate::read::foreign::ForeignRows;
+use crate::read::source::{Caching, Hit, RawIterator, Source};
+use crate::read::stored::{Reached, Stored};
 use crate::rows::{Block, RowTable, SetName, Survey};
 use crate::simulation::{self, Place};
-use crate::source::{Caching, Hit, RawIterator, Source};
-use crate::stored::{Reached, Stored};
 
 /// Maximum blocks that one scan loads.
 const MAX_LOADS: u8 = 16;

@@ -2,8 +2,8 @@
 //!
 //! RocksDB keeps the records of a snapshot alive on its own, with one exception: a compaction
 //! filter removes a row even if a snapshot shows it. So every snapshot of the engine is registered
-//! ([`crate::readers`]), and the orphan filter removes nothing that a registered one may still look
-//! for.
+//! ([`crate::rows::readers`]), and the orphan filter removes nothing that a registered one may
+//! still look for.
 //!
 //! A snapshot that stays open keeps overwritten and deleted records on disk. Close it as soon as
 //! the answer is built.
@@ -12,17 +12,17 @@ use neokv_encoding::family::Family;
 use neokv_encoding::slot::SlotRange;
 use rocksdb::ReadOptions;
 
-use crate::cursor::Cursor;
-use crate::db::Db;
-use crate::error::Result;
-use crate::key_counts::Counts;
-use crate::range::{Direction, KeyRange};
+use crate::base::error::Result;
+use crate::base::range::{Direction, KeyRange};
+use crate::read::cursor::Cursor;
+use crate::read::source::{Caching, Source, State};
 use crate::read::{Read, Slice};
-use crate::read_probe::may_read_file;
-use crate::readers::Readers;
+use crate::rocks::db::Db;
+use crate::rocks::read_probe::may_read_file;
+use crate::rows::key_counts::Counts;
+use crate::rows::readers::Readers;
 use crate::rows::{OpenRead, RowTable, Scanner};
 use crate::simulation::{self, Place};
-use crate::source::{Caching, Source, State};
 
 /// A view of the store as it was when the snapshot was taken. From [`crate::Engine::snapshot`].
 ///
@@ -48,8 +48,8 @@ pub struct Snapshot<'a> {
 }
 
 impl<'a> Snapshot<'a> {
-    /// Registers before taking the snapshot: see [`crate::readers`] and [`crate::rows`] for why the
-    /// order matters.
+    /// Registers before taking the snapshot: see [`crate::rows::readers`] and [`crate::rows`] for
+    /// why the order matters.
     pub(crate) fn take(db: &'a Db, rows: &'a RowTable, readers: &'a Readers) -> Snapshot<'a> {
         let (raw, open) = rows.open(readers, || db.raw().snapshot());
         simulation::stall(Place::Snapshot);

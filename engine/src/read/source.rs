@@ -3,14 +3,14 @@
 use neokv_encoding::family::Family;
 use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, ReadTier};
 
-use crate::budget::{Remaining, Tier};
-use crate::db::Db;
-use crate::deleted::count_tombstone;
-use crate::error::{EngineError, Result};
-use crate::families;
-use crate::range::{Direction, KeyRange};
-use crate::read_probe::may_read_file;
-use crate::readers::Readers;
+use crate::base::error::{EngineError, Result};
+use crate::base::range::{Direction, KeyRange};
+use crate::read::budget::{Remaining, Tier};
+use crate::read::deleted::count_tombstone;
+use crate::rocks::db::Db;
+use crate::rocks::families;
+use crate::rocks::read_probe::may_read_file;
+use crate::rows::readers::Readers;
 use crate::rows::{RowTable, Scanner, TableWalk};
 
 pub(crate) type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, DB>;

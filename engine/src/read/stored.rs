@@ -7,11 +7,11 @@ use std::cmp::Ordering;
 
 use rocksdb::ErrorKind;
 
-use crate::error::Result;
-use crate::range::{Direction, KeyRange};
-use crate::read_probe::may_read_file;
+use crate::base::error::Result;
+use crate::base::range::{Direction, KeyRange};
+use crate::read::source::{self, RawIterator, Source};
+use crate::rocks::read_probe::may_read_file;
 use crate::rows::TableWalk;
-use crate::source::{self, RawIterator, Source};
 
 /// Deleted rows of the table that one step may skip.
 const MAX_DELETED: usize = 32;

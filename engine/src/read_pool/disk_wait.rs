@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::threads::{Class, Running};
 use super::{Purpose, ReadPool, Ticket};
-use crate::read_probe::ReadProbe;
+use crate::rocks::read_probe::ReadProbe;
 use crate::simulation;
 
 /// Maximum threads in a sample. Each may cost a read of `/proc`.

@@ -6,7 +6,7 @@
 //! Hints gain 20% for pipelined SETs over 2,000,000 keys after a restart, on two cores.
 
 use super::{Load, Purpose, ReadPool};
-use crate::fetch::RowKeys;
+use crate::read::fetch::RowKeys;
 use crate::simulation;
 
 /// Nanoseconds per row below which a hint costs more than it saves.

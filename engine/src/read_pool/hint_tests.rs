@@ -5,7 +5,7 @@ use neokv_encoding::family::Family;
 use tempfile::TempDir;
 
 use super::ReadPool;
-use crate::fetch::fetch;
+use crate::read::fetch::fetch;
 use crate::{Durability, Engine, Options, RowKeys};
 
 const ROWS: u16 = 2000;

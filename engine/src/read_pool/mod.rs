@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 
 use self::threads::{Shared, State};
 use crate::engine::Engine;
-use crate::misses::MissCounter;
+use crate::rocks::misses::MissCounter;
 use crate::simulation::{self, Place, Simulator};
 
 type Work = Box<dyn FnOnce(&Engine) -> Vec<Load> + Send>;

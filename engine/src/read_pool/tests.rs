@@ -7,7 +7,7 @@ use neokv_encoding::family::Family;
 
 use super::gauge::Gauge;
 use super::*;
-use crate::read_probe::may_read_file;
+use crate::rocks::read_probe::may_read_file;
 use crate::{Durability, Options};
 
 fn pool(threads: usize) -> (tempfile::TempDir, ReadPool) {

@@ -20,8 +20,8 @@ use super::gauge::Gauge;
 use super::queue::{Job, Queue};
 use super::{Group, Load, Purpose, ReadPool, ReadPoolStats};
 use crate::engine::Engine;
-use crate::misses::measure_reads;
-use crate::read_probe::ReadProbe;
+use crate::rocks::misses::measure_reads;
+use crate::rocks::read_probe::ReadProbe;
 
 /// A thread exits after this time without work.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -10,9 +10,9 @@ use std::path::Path;
 
 use super::history::Place;
 use super::{Keep, copy, cut, needed_logs, path_of};
-use crate::error::{EngineError, Result};
-use crate::options::DamagedLog;
-use crate::wal::{self, BLOCK, Fragment, HEADER, Part};
+use crate::base::error::{EngineError, Result};
+use crate::base::options::DamagedLog;
+use crate::recovery::wal::{self, BLOCK, Fragment, HEADER, Part};
 
 /// Checks the write-ahead logs in `dir` and makes them durable. The caller holds the lock.
 ///

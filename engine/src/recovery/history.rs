@@ -7,7 +7,7 @@
 
 use neokv_encoding::synced::SyncedNote;
 
-use crate::wal::SyncedWrite;
+use crate::recovery::wal::SyncedWrite;
 
 /// A place in the logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

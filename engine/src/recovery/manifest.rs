@@ -6,7 +6,7 @@
 //! ones are gone, and what the newer ones held looks missing. RocksDB skips such a log, and so does
 //! recovery.
 //!
-//! The MANIFEST has the format of a log ([`crate::wal`]); each record is an edit:
+//! The MANIFEST has the format of a log ([`crate::recovery::wal`]); each record is an edit:
 //!
 //! ```text
 //! edit:   fields ...
@@ -22,8 +22,8 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Read as _};
 use std::path::Path;
 
-use crate::error::{EngineError, Result};
-use crate::wal::{self, BLOCK, Fragment, HEADER, Part};
+use crate::base::error::{EngineError, Result};
+use crate::recovery::wal::{self, BLOCK, Fragment, HEADER, Part};
 
 /// Bytes of an edit in which the fields stand that are read here.
 const EDIT_BEGIN: usize = 256;

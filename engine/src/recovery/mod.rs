@@ -39,15 +39,19 @@
 //! An operator who wants to go on with what is left of a damaged log opens the store with
 //! [`DamagedLog::Accept`].
 //!
-//! The format is in [`crate::wal`]. The check reads each log once, a block at a time; it costs a
-//! tenth of the replay.
+//! The format is in [`crate::recovery::wal`]. The check reads each log once, a block at a time; it
+//! costs a tenth of the replay.
 
 pub(crate) mod format1;
 mod history;
 mod manifest;
+pub(crate) mod migrate;
+pub(crate) mod padding;
 mod scan;
+pub(crate) mod synced;
 #[cfg(test)]
 mod tests;
+pub mod wal;
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Read as _, Seek as _, SeekFrom};
@@ -57,10 +61,9 @@ use neokv_encoding::synced::Tag;
 
 use self::history::{History, Hole, Outcome, Place};
 pub(crate) use self::manifest::end as manifest_end;
-use crate::error::{EngineError, Result};
-use crate::marker;
-use crate::options::DamagedLog;
-use crate::wal;
+use crate::base::error::{EngineError, Result};
+use crate::base::options::DamagedLog;
+use crate::disk::marker;
 
 /// Bytes at the beginning of a log in which its first batch begins.
 const LOG_BEGIN: usize = 256;
@@ -141,7 +144,7 @@ pub(crate) fn recover(dir: &Path, tag: &Tag, damaged: DamagedLog) -> Result<()> 
     })
 }
 
-/// Whether a log has only zeros from an offset on ([`crate::padding`]).
+/// Whether a log has only zeros from an offset on ([`crate::recovery::padding`]).
 fn is_padding(log: &Path, offset: u64) -> io::Result<bool> {
     let mut file = File::open(log)?;
     file.seek(SeekFrom::Start(offset))?;

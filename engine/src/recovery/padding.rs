@@ -27,7 +27,7 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 
-use crate::wal::{BLOCK, HEADER};
+use crate::recovery::wal::{BLOCK, HEADER};
 
 /// Bytes of zeros that are appended at a time.
 const STEP: usize = 512 << 10;

@@ -7,8 +7,8 @@ use std::path::Path;
 use neokv_encoding::synced::Tag;
 
 use super::history::{History, UNWRITTEN};
-use crate::error::{EngineError, Result};
-use crate::wal::{self, BATCH_HEADER, BLOCK, Fragment, HEADER, NOTE_RECORD, Part};
+use crate::base::error::{EngineError, Result};
+use crate::recovery::wal::{self, BATCH_HEADER, BLOCK, Fragment, HEADER, NOTE_RECORD, Part};
 
 /// Reads the log with this number from beginning to end, a block at a time, and tells `history`.
 pub(super) fn scan(path: &Path, number: u64, tag: &Tag, history: &mut History) -> Result<()> {

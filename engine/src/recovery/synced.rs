@@ -15,8 +15,8 @@ use neokv_encoding::synced::{SyncedNote, Tag};
 use parking_lot::Mutex;
 use rocksdb::WriteBatch;
 
-use crate::histogram::Histogram;
-use crate::{recovery, wal};
+use crate::base::histogram::Histogram;
+use crate::{recovery, recovery::wal};
 
 type Result = std::result::Result<(), rocksdb::Error>;
 
@@ -95,9 +95,9 @@ impl SyncedNotes {
     /// `log_of` tells which log holds a write.
     pub(crate) fn sync(
         &self,
-        sync: impl FnOnce() -> crate::error::Result<()>,
+        sync: impl FnOnce() -> crate::base::error::Result<()>,
         log_of: impl FnOnce(u64) -> u64,
-    ) -> crate::error::Result<()> {
+    ) -> crate::base::error::Result<()> {
         let written = self.written.load(Ordering::Acquire);
         let started = Instant::now();
         sync()?;

@@ -6,7 +6,7 @@ use neokv_encoding::synced::SyncedNote;
 
 use super::*;
 use crate::log_bytes::encode;
-use crate::wal::{BLOCK, HEADER, NOTE_RECORD};
+use crate::recovery::wal::{BLOCK, HEADER, NOTE_RECORD};
 
 const TAG: Tag = [0x5a; 16];
 

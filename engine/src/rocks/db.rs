@@ -11,8 +11,8 @@ use neokv_encoding::family::Family;
 use rocksdb::{ColumnFamily, DB};
 use self_cell::self_cell;
 
-use crate::error::{EngineError, Result};
-use crate::per_family::PerFamily;
+use crate::base::error::{EngineError, Result};
+use crate::base::per_family::PerFamily;
 
 /// The handles of the families.
 type Handles<'a> = PerFamily<&'a ColumnFamily>;

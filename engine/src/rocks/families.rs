@@ -67,8 +67,8 @@ pub(crate) use self::keys::{
     in_one_collection, is_deadline, row,
 };
 use self::keys::{in_score_domain, in_subkey_domain, score_prefix, subkey_prefix};
-use crate::level0::{PARTITIONS, SMALL_DEPTH};
-use crate::options::{DamagedLog, Options};
+use crate::base::options::{DamagedLog, Options};
+use crate::rocks::level0::{PARTITIONS, SMALL_DEPTH};
 use crate::simulation;
 
 /// The directory, inside that of the store, of files on their way into RocksDB.
@@ -227,7 +227,7 @@ fn background_work(db: &mut rocksdb::Options, options: &Options) {
     }
 }
 
-/// Options of one family. The orphan filter is added by [`crate::orphans`].
+/// Options of one family. The orphan filter is added by [`crate::engine::orphans`].
 pub(crate) fn family(family: Family, shared: &Shared) -> rocksdb::Options {
     with_table(family, shared, table(shared), BLOOM_BITS)
 }
@@ -333,8 +333,9 @@ fn levels(cf: &mut rocksdb::Options, shared: &Shared) {
     cf.set_bottommost_compression_type(DBCompressionType::Zstd);
 }
 
-/// RocksDB's stalls would hit the Raft log, so they lie beyond the range of [`crate::debt`]. The
-/// small families get a file with each write-behind, also during a long compaction.
+/// RocksDB's stalls would hit the Raft log, so they lie beyond the range of
+/// [`crate::engine::debt`]. The small families get a file with each write-behind, also during a
+/// long compaction.
 fn stalls(cf: &mut rocksdb::Options, partitions: u16) {
     cf.set_level_zero_slowdown_writes_trigger(80 * i32::from(partitions));
     cf.set_level_zero_stop_writes_trigger(96 * i32::from(partitions));

@@ -14,8 +14,8 @@ use rocksdb::event_listener::{
     WriteStallInfo,
 };
 
-use crate::error::{EngineError, Result, says_log_failed_before, says_sync_failed};
-use crate::level0::Level0;
+use crate::base::error::{EngineError, Result, says_log_failed_before, says_sync_failed};
+use crate::rocks::level0::Level0;
 
 /// Whether the store takes writes, and if not, why.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,13 +63,13 @@ pub(crate) struct HealthState {
     /// Whether that failure is a full disk, or has lasted.
     has_stuck_rows: AtomicBool,
     compactions_without_space: AtomicU64,
-    /// The last [`crate::reserve::Shortage`] that was measured.
+    /// The last [`crate::disk::reserve::Shortage`] that was measured.
     pub(crate) shortage: AtomicU8,
     stalls: AtomicU64,
     stopped: AtomicBool,
     /// How often RocksDB may have begun a new write-ahead log.
     logs_begun: AtomicU64,
-    /// See [`crate::debt::Debt::compaction_percent`].
+    /// See [`crate::engine::debt::Debt::compaction_percent`].
     pub(crate) compaction_debt: AtomicU64,
     /// The shape of `metadata`, for which RocksDB's options are set.
     pub(crate) level0: Mutex<Level0>,

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use super::sorted::Behind;
 use super::{Order, Place, RowTable};
-use crate::readers::Readers;
+use crate::rows::readers::Readers;
 use crate::simulation;
 
 /// How often a writer that waits for room checks whether to give up. Nothing signals that.
@@ -190,7 +190,7 @@ mod tests {
 
     use super::super::{Bounds, Sight};
     use super::*;
-    use crate::range::{Direction, KeyRange};
+    use crate::base::range::{Direction, KeyRange};
 
     const KEY: &[u8] = b"\0\x01key";
 

@@ -21,7 +21,7 @@ use neokv_encoding::slot::SLOTS;
 
 use super::RowTable;
 use super::shard::{SHARDS, Shard};
-use crate::{families, simulation};
+use crate::{rocks::families, simulation};
 
 /// With this many fingerprints, 12% of the absent keys pass. A larger filter is dropped.
 const MAX_PRINTS: usize = 8192;

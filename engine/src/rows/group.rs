@@ -13,7 +13,7 @@ use neokv_encoding::family::Family;
 use smallvec::SmallVec;
 
 use super::shard::{SHARDS, hash_of};
-use crate::families;
+use crate::rocks::families;
 
 /// Bytes of a slot at the start of a key.
 pub(crate) const SLOT: usize = 2;

@@ -67,10 +67,12 @@ mod cost;
 mod doorkeeper;
 mod filter;
 mod group;
+pub(crate) mod key_counts;
 pub(crate) mod needed;
 mod page;
 pub(crate) mod pending;
 mod ranges;
+pub mod readers;
 mod release;
 pub(crate) mod room;
 mod row;
@@ -87,11 +89,11 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 use neokv_encoding::family::Family;
 use parking_lot::{Condvar, Mutex, RwLock};
 
-use crate::families;
-use crate::key_counts::KeyCounts;
+use crate::base::range::{Direction, KeyRange};
 use crate::observer::{Observers, Write};
-use crate::range::{Direction, KeyRange};
-use crate::readers::{ReaderTicket, Readers};
+use crate::rocks::families;
+use crate::rows::key_counts::KeyCounts;
+use crate::rows::readers::{ReaderTicket, Readers};
 use crate::simulation;
 pub(crate) use body::Value;
 use cost::FetchCost;

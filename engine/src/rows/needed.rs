@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-/// The open reads: by their tickets ([`crate::readers`]), the last write that each sees.
+/// The open reads: by their tickets ([`crate::rows::readers`]), the last write that each sees.
 #[derive(Debug, Default)]
 pub(crate) struct OpenReads(Mutex<BTreeMap<u64, u64>>);
 

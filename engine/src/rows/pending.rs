@@ -31,8 +31,8 @@ use super::ranges::BatchRanges;
 use super::row::{Made, Replaced, Row, Version};
 use super::shard::{Place, short};
 use super::{RowTable, Value};
-use crate::families;
-use crate::range::KeyRange;
+use crate::base::range::KeyRange;
+use crate::rocks::families;
 
 /// Bytes that a row takes in memory besides key and value, about.
 ///

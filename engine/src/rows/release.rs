@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use super::room::LOOKS;
 use super::row::Row;
 use super::{Place, RowTable};
-use crate::readers::Readers;
+use crate::rows::readers::Readers;
 use crate::simulation;
 
 /// This many rounds are merged into one. Only a read that stays open for long collects them.

@@ -112,7 +112,7 @@ mod tests {
 
     use super::super::Bounds;
     use super::*;
-    use crate::readers::Readers;
+    use crate::rows::readers::Readers;
 
     fn table() -> RowTable {
         RowTable::new(Bounds::both(1 << 20, 1 << 20))

@@ -27,7 +27,7 @@ use super::row::{Found, Row};
 use super::slab::Slab;
 use super::stats::Lookups;
 use super::{Sight, Value};
-use crate::range::{Direction, FamilyRanges};
+use crate::base::range::{Direction, FamilyRanges};
 
 /// Parts. Two threads meet at one of them seldom enough.
 pub(crate) const SHARDS: u16 = 64;

@@ -202,7 +202,7 @@ mod tests {
 
     use super::super::{Behind, Bounds};
     use super::*;
-    use crate::readers::Readers;
+    use crate::rows::readers::Readers;
 
     fn table(dirty: usize, rows: usize) -> (RowTable, Readers) {
         (RowTable::new(Bounds::both(dirty, rows)), Readers::new())

@@ -8,8 +8,8 @@ use neokv_encoding::family::Family;
 use super::group::{GroupOf, SLOT, slot_at};
 use super::page::Page;
 use super::{RowTable, Sight};
-use crate::families;
-use crate::range::{Direction, KeyRange};
+use crate::base::range::{Direction, KeyRange};
+use crate::rocks::families;
 
 /// Rows taken at once.
 const PAGE: usize = 32;

@@ -15,10 +15,10 @@ use super::row::{Made, Version};
 use super::shard::{SHARDS, Shard, Shards};
 use super::sorted::Behind;
 use super::{Order, Place, RowTable};
-use crate::error::{EngineError, Result};
+use crate::base::error::{EngineError, Result};
+use crate::base::range::{FamilyRanges, KeyRange};
 use crate::observer::Write;
-use crate::range::{FamilyRanges, KeyRange};
-use crate::readers::Readers;
+use crate::rows::readers::Readers;
 use crate::simulation;
 
 /// What a write-through changes.

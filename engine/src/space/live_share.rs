@@ -7,11 +7,11 @@
 use neokv_encoding::family::Family;
 use rocksdb::{ReadOptions, properties};
 
+use crate::base::error::Result;
+use crate::base::range::KeyRange;
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::families::{self, CollectionRow};
-use crate::orphans;
-use crate::range::KeyRange;
+use crate::engine::orphans;
+use crate::rocks::families::{self, CollectionRow};
 
 const WINDOWS: u64 = 32;
 

@@ -12,20 +12,26 @@
 //!
 //! Another program can still fill the disk. A write is then refused with [`EngineError::NoSpace`],
 //! and RocksDB refuses all writes until it has flushed its memtables. Reads go on. Each write tries
-//! to resume, with the space of the [ballast](crate::ballast), so nothing has to be restarted.
+//! to resume, with the space of the [ballast](crate::disk::ballast), so nothing has to be
+//! restarted.
+
+pub(crate) mod live_share;
+pub mod reclaim;
+pub(crate) mod size;
+pub mod sst;
 
 use std::sync::atomic::Ordering;
 
 use neokv_encoding::family::Family;
 use rustix::fs::{StatVfs, statvfs};
 
-use crate::ballast::{Ballast, Peak};
+use crate::base::error::{EngineError, Result};
+use crate::base::range::KeyRange;
+use crate::disk::ballast::{Ballast, Peak};
+use crate::disk::reserve::{Shortage, compaction_budget, file_bytes};
 use crate::engine::Engine;
-use crate::error::{EngineError, Result};
-use crate::health::Health;
-use crate::range::KeyRange;
-use crate::read_probe::may_read_file;
-use crate::reserve::{Shortage, compaction_budget, file_bytes};
+use crate::rocks::health::Health;
+use crate::rocks::read_probe::may_read_file;
 use crate::simulation;
 
 /// Free bytes that make another attempt to resume worthwhile.

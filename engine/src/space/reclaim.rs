@@ -17,13 +17,13 @@
 use neokv_encoding::family::Family;
 use rocksdb::properties;
 
+use crate::base::error::{EngineError, Result};
+use crate::base::per_family::PerFamily;
+use crate::base::range::KeyRange;
 use crate::engine::Engine;
-use crate::error::{EngineError, Result};
-use crate::families;
-use crate::per_family::PerFamily;
-use crate::range::KeyRange;
+use crate::rocks::families;
 use crate::space::Space;
-use crate::sst::SstFile;
+use crate::space::sst::SstFile;
 
 /// Dead bytes in a column family below which nothing is compacted.
 const MIN_DEAD_BYTES: u64 = 1 << 20;

@@ -3,9 +3,9 @@
 use neokv_encoding::family::Family;
 use rocksdb::{ReadOptions, ReadTier, properties};
 
+use crate::base::error::Result;
+use crate::base::range::KeyRange;
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::range::KeyRange;
 
 /// A smaller estimate of a range's bytes in the memtables is not checked: it causes no split.
 const MIN_CHECKED_BYTES: u64 = 256 << 10;
@@ -93,7 +93,7 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::options::Options;
+    use crate::base::options::Options;
 
     #[test]
     fn the_size_of_a_range_is_that_before_compression() {

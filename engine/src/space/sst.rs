@@ -14,8 +14,8 @@ use std::path::Path;
 use neokv_encoding::family::Family;
 use rocksdb::{DB, ExportImportFilesMetaData, ImportColumnFamilyOptions, LiveFile, properties};
 
+use crate::base::error::{EngineError, Result};
 use crate::engine::Engine;
-use crate::error::{EngineError, Result};
 
 /// One file of the present state.
 #[derive(Clone, Debug, PartialEq, Eq)]

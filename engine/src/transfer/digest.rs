@@ -8,8 +8,8 @@
 //!
 //! Two states have the same digest if they mean the same, whatever their stores have done in the
 //! background. So orphans do not count: compactions drop them on each store at another time
-//! ([`crate::orphans`]). The rule that says what an orphan is is that of the compaction filter.
-//! Trimmed records of the change journal do not count either.
+//! ([`crate::engine::orphans`]). The rule that says what an orphan is is that of the compaction
+//! filter. Trimmed records of the change journal do not count either.
 //!
 //! The number is a 128-bit XXH3: it finds mistakes, and is no defence against somebody who looks
 //! for two states with the same one.
@@ -20,12 +20,12 @@ use neokv_encoding::slot::SLOTS;
 use self_cell::self_cell;
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::base::error::Result;
+use crate::base::range::KeyRange;
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::orphans::OrphanTest;
-use crate::range::KeyRange;
+use crate::engine::orphans::OrphanTest;
 use crate::read::Read;
-use crate::snapshot::Snapshot;
+use crate::read::snapshot::Snapshot;
 use crate::transfer::Pace;
 
 self_cell!(

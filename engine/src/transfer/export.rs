@@ -8,12 +8,12 @@ use rocksdb::SstFileWriter;
 
 use super::Pace;
 use super::ingest::sum;
-use crate::cursor::Cursor;
-use crate::error::Result;
-use crate::families::{self, Shared};
-use crate::options::Options;
-use crate::range::KeyRange;
-use crate::snapshot::Snapshot;
+use crate::base::error::Result;
+use crate::base::options::Options;
+use crate::base::range::KeyRange;
+use crate::read::cursor::Cursor;
+use crate::read::snapshot::Snapshot;
+use crate::rocks::families::{self, Shared};
 
 /// One file of an export.
 #[derive(Clone, Debug, PartialEq, Eq)]

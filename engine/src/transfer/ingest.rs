@@ -9,11 +9,11 @@ use neokv_encoding::key::{self, DefaultKey, INGEST_PREFIX};
 use rocksdb::{IngestExternalFileOptions, SizeApproximationFlags};
 
 use super::RangeFile;
-use crate::batch::LogBatch;
+use crate::base::error::{EngineError, Result};
+use crate::base::range::{Direction, KeyRange};
 use crate::engine::{Durability, Engine};
-use crate::error::{EngineError, Result};
-use crate::range::{Direction, KeyRange};
 use crate::read::Read;
+use crate::write::batch::LogBatch;
 
 /// Bytes read at once while summing a file.
 const CHUNK: usize = 64 << 10;

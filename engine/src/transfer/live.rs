@@ -4,10 +4,10 @@ use neokv_encoding::backup::rows;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::prefix_end;
 
-use crate::error::Result;
-use crate::orphans::OrphanTest;
-use crate::range::KeyRange;
-use crate::snapshot::Snapshot;
+use crate::base::error::Result;
+use crate::base::range::KeyRange;
+use crate::engine::orphans::OrphanTest;
+use crate::read::snapshot::Snapshot;
 
 /// A page ends after this many bytes were examined. Orphans count, so a page takes bounded time.
 const PAGE_BYTES: usize = 256 << 10;

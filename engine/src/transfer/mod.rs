@@ -22,6 +22,7 @@
 //! An export needs constant memory: one row and one block. It keeps to a [`Pace`], so that building
 //! snapshots does not hold up clients.
 
+pub(crate) mod digest;
 mod export;
 mod ingest;
 mod live;

@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
-use crate::token_bucket::{TokenBucket, nanos};
+use crate::base::token_bucket::{TokenBucket, nanos};
 
 /// Nanoseconds of unused time that may be made up for.
 const BURST: u64 = 100_000_000;

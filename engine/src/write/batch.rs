@@ -22,17 +22,17 @@ use std::sync::atomic::Ordering;
 use neokv_encoding::family::Family;
 use rocksdb::{ReadOptions, WriteBatch};
 
-use crate::cursor::Cursor;
-use crate::db::Db;
-use crate::error::{EngineError, Result};
-use crate::families::is_deadline;
-use crate::fetch::{RowKeys, fetch};
-use crate::range::{Direction, KeyRange, is_reserved};
+use crate::base::error::{EngineError, Result};
+use crate::base::range::{Direction, KeyRange, is_reserved};
+use crate::read::cursor::Cursor;
+use crate::read::fetch::{RowKeys, fetch};
+use crate::read::source::{Caching, Source, State};
 use crate::read::{Read, Slice};
-use crate::readers::{ReaderTicket, Readers};
+use crate::rocks::db::Db;
+use crate::rocks::families::is_deadline;
 use crate::rows::pending::Pending;
+use crate::rows::readers::{ReaderTicket, Readers};
 use crate::rows::{Direct, RowTable, Scanner};
-use crate::source::{Caching, Source, State};
 
 /// A range delete and the number of writes before it.
 struct RangeDelete {

@@ -21,19 +21,19 @@ use parking_lot::Mutex;
 use rocksdb::ReadOptions;
 
 pub use self::budgeted::BudgetedOverlay;
-use crate::cursor::{Cursor, OverlayRows, RowKey, WrittenRow};
-use crate::deleted::DeletedRuns;
-use crate::error::Result;
-use crate::families::has_version_in;
-use crate::foreign::ForeignRows;
-use crate::per_family::PerFamily;
-use crate::range::{Direction, KeyRange};
+use crate::base::error::Result;
+use crate::base::per_family::PerFamily;
+use crate::base::range::{Direction, KeyRange};
+use crate::read::cursor::{Cursor, OverlayRows, RowKey, WrittenRow};
+use crate::read::deleted::DeletedRuns;
+use crate::read::foreign::ForeignRows;
+use crate::read::snapshot::Snapshot;
+use crate::read::source::Caching;
 use crate::read::{Read, Slice};
-use crate::row_writes::RowWrites;
+use crate::rocks::families::has_version_in;
 use crate::rows::Value;
 use crate::rows::pending::meter_write;
-use crate::snapshot::Snapshot;
-use crate::source::Caching;
+use crate::write::row_writes::RowWrites;
 
 /// Bytes that a write takes in memory besides key and value, about.
 const WRITE: usize = 128;

@@ -2,9 +2,9 @@
 
 use neokv_encoding::family::Family;
 
-use crate::batch::Batch;
-use crate::error::Result;
+use crate::base::error::Result;
 use crate::read::Read;
+use crate::write::batch::Batch;
 
 /// The last write of each row.
 #[derive(Debug, Default)]

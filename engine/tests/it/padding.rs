@@ -5,7 +5,7 @@ use std::fs::File;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::level::PADDED_WAL;
-use neokv_engine::wal::dump;
+use neokv_engine::recovery::wal::dump;
 use neokv_engine::{Engine, identity, recovery};
 
 use crate::support::{copy, crash, files, get, length_without_zeros, open, open_synced_often, put};

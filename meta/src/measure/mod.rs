@@ -1,5 +1,5 @@
-//! The metrics that are measured at each scrape. Each is one row of a [`table`], from which both the
-//! page and the documentation follow.
+//! The metrics that are measured at each scrape. Each is one row of a [`table`], from which both
+//! the page and the documentation follow.
 //!
 //! | file | what it is |
 //! | --- | --- |

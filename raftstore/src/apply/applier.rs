@@ -12,14 +12,14 @@ use openraft::EntryPayload;
 use parking_lot::Mutex;
 
 use super::operations::{AdminOutcome, Change, OperationContext, Operations};
-use crate::changes::{ChangeFeed, DataChange};
+use crate::base::metrics;
+use crate::base::region_clock::RegionClock;
+use crate::health::space::{MayBeFull, SpaceAlarm};
+use crate::machine::changes::{ChangeFeed, DataChange};
 use crate::machine::{ApplyContext, ApplyError, StateMachine};
-use crate::metrics;
-use crate::published::Published;
-use crate::region_clock::RegionClock;
-use crate::shape::Shape;
-use crate::space::{MayBeFull, SpaceAlarm};
-use crate::types::{
+use crate::state::published::Published;
+use crate::state::shape::Shape;
+use crate::state::types::{
     Answer, Data, Entry, Origin, config_out, entry_weight, is_sole_voter, log_id_out,
 };
 

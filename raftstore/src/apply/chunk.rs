@@ -12,10 +12,10 @@ use tokio::sync::oneshot;
 
 use super::applier::{Applier, Staged, change_of};
 use super::pool::{Job, NotWritten, Part};
+use crate::base::metrics;
+use crate::base::panics::catch;
 use crate::machine::{ApplyError, StateMachine};
-use crate::metrics;
-use crate::panics::catch;
-use crate::types::{Answer, Entry, TypeConfig};
+use crate::state::types::{Answer, Entry, TypeConfig};
 
 /// Where a chunk's end is waited for.
 pub(crate) type ChunkEnd = oneshot::Receiver<Result<(), io::Error>>;

@@ -37,12 +37,12 @@ use neokv_engine::{Batch, Engine, EngineError};
 use parking_lot::Mutex;
 
 use self::simulated::SimulatedThread;
-use crate::error::StoreError;
-use crate::mailbox::{Closed, Inbox, Mailbox, Taken, mailbox};
-use crate::metrics;
-use crate::panics::catch;
-use crate::random::place_of;
-use crate::space::MayBeFull;
+use crate::base::error::StoreError;
+use crate::base::mailbox::{Closed, Inbox, Mailbox, Taken, mailbox};
+use crate::base::metrics;
+use crate::base::panics::catch;
+use crate::base::random::place_of;
+use crate::health::space::MayBeFull;
 
 /// One Region's work for its apply thread: a number of writes, one after the other.
 pub(crate) trait Job: Send {

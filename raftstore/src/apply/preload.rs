@@ -1,4 +1,4 @@
-//! Hands the commands of log entries to the [loader](crate::loader).
+//! Hands the commands of log entries to the [loader](crate::machine::loader).
 //!
 //! It serves followers and recovery. A leader's commands were loaded before they were proposed.
 //!
@@ -13,10 +13,10 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::Applier;
-use crate::loader::{LoadRequest, Loader, Plan};
 use crate::log::GroupLog;
 use crate::machine::StateMachine;
-use crate::types::{Data, Entry};
+use crate::machine::loader::{LoadRequest, Loader, Plan};
+use crate::state::types::{Data, Entry};
 
 /// After this time, apply reads what is missing itself.
 const TIMEOUT: Duration = Duration::from_secs(5);

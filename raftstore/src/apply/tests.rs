@@ -18,15 +18,15 @@ use super::applier::{Applier, ApplierParts};
 use super::chunk::{Chunk, ChunkEnd};
 use super::operations::{AdminOutcome, Change, OperationContext, Operations};
 use super::pool::{ApplyPool, Job, NotWritten, Part, Writer};
-use crate::clock::Clock;
+use crate::base::clock::Clock;
+use crate::base::region_clock::RegionClock;
+use crate::health::space::SpaceAlarm;
 use crate::machine::{ApplyContext, ApplyError, Outcome, StateMachine};
 use crate::operation::Dispatch;
-use crate::published::{Published, StartPoint};
-use crate::region_clock::RegionClock;
-use crate::shape::Shape;
-use crate::space::SpaceAlarm;
+use crate::state::published::{Published, StartPoint};
+use crate::state::shape::Shape;
+use crate::state::types::{Data, Entry, log_id};
 use crate::testing::{self, NoRoutes};
-use crate::types::{Data, Entry, log_id};
 
 /// Adds one to a row of the Region for each entry, but for two kinds of them.
 struct Adds;

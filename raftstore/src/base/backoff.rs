@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::random::SplitMix64;
+use crate::base::random::SplitMix64;
 
 /// A schedule of pauses between attempts. As an iterator, it ends at its timeout.
 #[derive(Clone, Debug)]

@@ -27,7 +27,7 @@
 //! [`Clock::observe`] tells it about a stamp of another machine that was applied here: the clock
 //! goes on from there, but is never more than a [`STEP`] ahead of the wall because of it. A machine
 //! whose clock is a year ahead must not drag the others with it. The Regions that it has stamped do
-//! not go back all the same: each has a clock of its own for that ([`crate::region_clock`]).
+//! not go back all the same: each has a clock of its own for that ([`crate::base::region_clock`]).
 
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -35,7 +35,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::metrics;
+use crate::base::metrics;
 
 /// Milliseconds by which the wall clock may be ahead and still be believed at once.
 const STEP: u64 = 1000;

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::region_clock::RegionClock;
+use crate::base::region_clock::RegionClock;
 
 /// How long reads wait for an evaluation before they overtake it.
 const PATIENCE_MS: u64 = 100;
@@ -103,7 +103,7 @@ impl Overtaking {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Clock;
+    use crate::base::clock::Clock;
 
     fn overtakes(overtaking: &Overtaking, until_ms: u64) -> bool {
         let mut is_settled = false;

@@ -29,7 +29,7 @@ use std::time::Duration;
 use neokv_encoding::hlc;
 use parking_lot::Mutex;
 
-use crate::clock::Clock;
+use crate::base::clock::Clock;
 
 /// See the module. Clones are the same clock.
 #[derive(Clone)]
@@ -126,7 +126,7 @@ impl RegionClock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::TimeSource;
+    use crate::base::clock::TimeSource;
 
     /// A machine whose clocks the test moves.
     #[derive(Clone, Default)]

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::raft::AppendEntriesRequest;
 
-use crate::types::{LogId, TypeConfig, entry_weight};
+use crate::state::types::{LogId, TypeConfig, entry_weight};
 
 /// Fewer bytes cost less than the round trip of the question.
 const MIN_BYTES: usize = 64 << 10;

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use crate::log::group::{GroupLog, READ_BYTES};
 use crate::log::writer::{LogWriter, Op};
-use crate::types::{Entry, LogId, TypeConfig, Vote, is_sole_voter};
+use crate::state::types::{Entry, LogId, TypeConfig, Vote, is_sole_voter};
 
 /// The log of one group, as Raft uses it. Clones are readers.
 #[derive(Clone)]

@@ -14,6 +14,8 @@ mod known;
 mod log_store;
 mod network;
 mod pace;
+pub(crate) mod propose;
+pub(crate) mod read;
 mod state_machine;
 #[cfg(test)]
 mod suite;
@@ -34,9 +36,9 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 pub(crate) use wake::{wake, wake_leader};
 
+use crate::base::error::StoreError;
 use crate::config::Config;
-use crate::error::StoreError;
-use crate::types::TypeConfig;
+use crate::state::types::TypeConfig;
 
 /// A running group.
 pub(crate) type Raft = openraft::Raft<TypeConfig, Adapter>;

@@ -37,15 +37,15 @@ use parking_lot::Mutex;
 
 use super::known::Known;
 use super::pace::Pace;
-use crate::backoff::Backoff;
+use crate::base::backoff::Backoff;
+use crate::health::monitor::Ineligible;
 use crate::inspection::{EventKind, Outcome, Recorder, Request, Sent};
-use crate::monitor::Ineligible;
-use crate::published::{OutgoingSnapshot, Published};
 use crate::snapshot::{self, SendError, SendLimits, SnapshotData};
+use crate::state::published::{OutgoingSnapshot, Published};
+use crate::state::types::{LogId, StoreNode, TypeConfig, Vote};
 use crate::transport::link::{Link, NotSent, Sender};
 use crate::transport::wire::{self, AppendAnswer};
 use crate::transport::{MessageKind, TransportError};
-use crate::types::{LogId, StoreNode, TypeConfig, Vote};
 
 /// Appends that may be with one follower, unanswered: enough for four a millisecond at a round trip
 /// of 30 ms. [`super::pace`] bounds their bytes.
@@ -411,7 +411,7 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::log_id;
+    use crate::state::types::log_id;
 
     /// Answers to appends that are all under way, each with entries or without.
     fn answers(appends: &[bool]) -> Answers {

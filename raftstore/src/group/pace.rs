@@ -45,8 +45,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use crate::log::GroupLog;
-use crate::shape::Shape;
-use crate::types::{Data, Entry, LogId, TypeConfig, entry_weight};
+use crate::state::shape::Shape;
+use crate::state::types::{Data, Entry, LogId, TypeConfig, entry_weight};
 
 /// For so long nothing waits for a follower that has asked for that.
 const HURRY: Duration = Duration::from_secs(1);

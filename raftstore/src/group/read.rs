@@ -57,16 +57,16 @@ use tokio::sync::{mpsc, oneshot};
 pub(crate) use self::confirm::Confirmations;
 use self::confirm::Read;
 use self::lease::Lease;
-use crate::blocking::delay_at;
+use crate::base::blocking::delay_at;
+use crate::base::error::ReadError;
+use crate::base::region_clock::RegionClock;
 use crate::config::Config;
-use crate::error::ReadError;
 use crate::group::Raft;
-use crate::published::Published;
-use crate::region_clock::RegionClock;
+use crate::state::published::Published;
+use crate::state::types::TypeConfig;
 use crate::transport::link::Sender;
 use crate::transport::wire::{self, Confirmed};
 use crate::transport::{MessageKind, TransportError};
-use crate::types::TypeConfig;
 
 /// Reads that may wait for a round.
 const WAITING: usize = 65_536;

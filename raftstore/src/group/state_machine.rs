@@ -23,14 +23,14 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapsh
 use tokio::sync::oneshot;
 
 use crate::apply::{Applier, Chunk, ChunkEnd, Job, Lane, Preloader};
-use crate::blocking::blocking;
-use crate::error::StoreError;
+use crate::base::blocking::blocking;
+use crate::base::error::StoreError;
 use crate::inspection::EventKind;
 use crate::log::LogWriter;
 use crate::machine::StateMachine;
-use crate::published::Published;
 use crate::snapshot::{SnapshotData, Snapshots};
-use crate::types::{
+use crate::state::published::Published;
+use crate::state::types::{
     Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, entry_weight, log_id_in,
     membership_in,
 };

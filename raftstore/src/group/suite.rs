@@ -13,13 +13,13 @@ use super::state_machine::Builder as SnapshotBuilder;
 use super::{Adapter, LogStore};
 use crate::apply::ApplyPool;
 use crate::config::SyncMode;
+use crate::health::space::SpaceAlarm;
 use crate::log::writer::WriterParts;
 use crate::log::{GroupLog, LogWriter, TailBudget, TailLimits};
-use crate::ownership::Ownership;
 use crate::snapshot::{SnapshotData, Snapshots};
-use crate::space::SpaceAlarm;
+use crate::state::ownership::Ownership;
+use crate::state::types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, log_id};
 use crate::testing;
-use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, log_id};
 
 /// Every store of the suite has an engine of its own, and a Region with peer id 0.
 struct Builder;

@@ -4,7 +4,7 @@
 //! replica must not campaign. Each cause leaves the other in force.
 
 use super::Raft;
-use crate::published::Published;
+use crate::state::published::Published;
 
 /// Starts or stops the timers.
 pub(crate) fn run_timers(raft: &Raft, published: &Published, run: bool) {

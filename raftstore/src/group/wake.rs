@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::raft::linearizable_read::LinearizerOption;
 
 use super::{Raft, run_timers};
-use crate::published::Published;
+use crate::state::published::Published;
 
 /// Wakes a replica. A follower's timer starts after `grace`: its election timeout is long over, so
 /// the leader needs time to send a heartbeat first.

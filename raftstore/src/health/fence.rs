@@ -50,9 +50,9 @@ use prost::Message;
 use tokio::sync::watch;
 
 use self::waiver::Waiver;
-use crate::clock::Clock;
-use crate::random::SplitMix64;
-use crate::state_file::StateFile;
+use crate::base::clock::Clock;
+use crate::base::random::SplitMix64;
+use crate::base::state_file::StateFile;
 
 /// A store that outlives the meta servers by more than this has not lost power together with them.
 const LONG_OUTAGE: Duration = Duration::from_secs(60);

@@ -20,7 +20,7 @@ use neokv_encoding::region::Descriptor;
 use neokv_engine::reserve::Shortage;
 use parking_lot::Mutex;
 
-use crate::clock::Clock;
+use crate::base::clock::Clock;
 
 /// How long an answer counts.
 const FRESH: Duration = Duration::from_secs(4);
@@ -353,7 +353,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use super::*;
-    use crate::clock::TimeSource;
+    use crate::base::clock::TimeSource;
 
     const NOW: u64 = 1_800_000_000_000;
     const YEAR: u64 = 365 * 86_400_000;

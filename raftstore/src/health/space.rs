@@ -19,7 +19,7 @@ use std::time::Duration;
 use neokv_engine::{Engine, EngineError};
 use parking_lot::Mutex;
 
-use crate::error::StoreError;
+use crate::base::error::StoreError;
 
 /// Pause between two attempts while the disk is full.
 const PAUSE: Duration = Duration::from_millis(200);

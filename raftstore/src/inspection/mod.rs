@@ -40,7 +40,7 @@ pub use self::proto::{Clients, Restore, SlotCounts};
 pub(crate) use self::proto::{EventKind, Outcome, ReplicaStatus, Request};
 pub use self::routes::WithInspection;
 use self::session::Session;
-use crate::blocking::block_on;
+use crate::base::blocking::block_on;
 
 /// The messages and the server of `proto/inspection.proto`.
 mod proto {
@@ -61,7 +61,7 @@ pub(crate) trait Inspected: Send + Sync {
     fn id(&self) -> u64;
     fn engine(&self) -> &Engine;
     fn read_pool(&self) -> &neokv_engine::read_pool::ReadPool;
-    fn flow_stats(&self) -> crate::flow::FlowStats;
+    fn flow_stats(&self) -> crate::health::flow::FlowStats;
     fn sessions(&self) -> &Sessions;
     fn replicas(&self) -> Vec<ReplicaStatus>;
     /// The peers that do not answer the leaders on this store.

@@ -7,15 +7,15 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, RaftStateKind};
 use neokv_engine::histogram::Histogram;
+use neokv_engine::recovery::wal::dump::{self, LoggedWrite};
 use neokv_engine::sst::SstFile;
-use neokv_engine::wal::dump::{self, LoggedWrite};
 use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read as _, Result, Snapshot, Space};
 
 use super::events::{Recorder, Trace};
 use super::proto::question::Kind;
 use super::proto::{self, Answer, Disk, Failure, Question, Range, Row, StoreStatus};
 use super::{Inspected, Process, Traffic, now_us};
-use crate::state_file::StateFile;
+use crate::base::state_file::StateFile;
 
 /// An answer ends with the row that brings it over so many bytes. Heartbeats may share the thread
 /// that sends it.

@@ -33,12 +33,14 @@ use tokio::sync::watch;
 use super::meter::Meter;
 use super::on_disk::{damaged, damaged_store, ends, log_range, record, trusted};
 use super::tail::{Tail, TailBudget};
-use crate::blocking::blocking;
-use crate::error::StoreError;
+use crate::base::blocking::blocking;
+use crate::base::error::StoreError;
 use crate::inspection::EventKind;
-use crate::published::Published;
-use crate::types::Origin::Disk;
-use crate::types::{Entry, LogId, Vote, entry_in, entry_kind, entry_weight, log_id_in, vote_in};
+use crate::state::published::Published;
+use crate::state::types::Origin::Disk;
+use crate::state::types::{
+    Entry, LogId, Vote, entry_in, entry_kind, entry_weight, log_id_in, vote_in,
+};
 
 /// Entries read from the engine in one go, in bytes: bounds what a lagging follower or a restart
 /// costs in memory.

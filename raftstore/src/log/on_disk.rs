@@ -7,8 +7,8 @@ use neokv_encoding::key::{self, RaftStateKind};
 use neokv_encoding::raft as stored;
 use neokv_engine::{Direction, Engine, KeyRange, Read};
 
-use crate::error::StoreError;
-use crate::types::{LogId, Origin, log_id_in};
+use crate::base::error::StoreError;
+use crate::state::types::{LogId, Origin, log_id_in};
 
 /// The first index and the last id of the entries from `start` on.
 pub(super) fn ends(

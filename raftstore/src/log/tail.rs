@@ -24,7 +24,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::types::{Entry, entry_weight};
+use crate::state::types::{Entry, entry_weight};
 
 /// Bytes that the tails of all groups of a store hold together.
 #[derive(Debug)]
@@ -162,7 +162,7 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::types::{Data, log_id};
+    use crate::state::types::{Data, log_id};
 
     /// Entries of a hundred bytes each.
     fn tail(indexes: std::ops::Range<u64>) -> Tail {

@@ -54,13 +54,15 @@ use self::in_progress::InProgress;
 use self::simulated::SimulatedDisk;
 use self::stand_in::StandIn;
 use super::group::{AppendTicket, GroupLog};
+use crate::base::error::StoreError;
+use crate::base::mailbox::{Inbox, Mailbox, Taken, mailbox};
+use crate::base::metrics;
+use crate::base::panics;
 use crate::config::{FatalError, FatalHook, SyncMode};
-use crate::error::StoreError;
-use crate::mailbox::{Inbox, Mailbox, Taken, mailbox};
-use crate::metrics;
-use crate::panics;
-use crate::space::{MayBeFull, SpaceAlarm};
-use crate::types::{Entry, LogId, TypeConfig, Vote, entry_out, entry_weight, log_id_out, vote_out};
+use crate::health::space::{MayBeFull, SpaceAlarm};
+use crate::state::types::{
+    Entry, LogId, TypeConfig, Vote, entry_out, entry_weight, log_id_out, vote_out,
+};
 
 /// Most bytes of entries in one batch.
 const BATCH_BYTES: usize = 8 << 20;
@@ -487,8 +489,8 @@ mod tests {
     use super::*;
     use crate::log::group::TailLimits;
     use crate::log::tail::TailBudget;
-    use crate::published::{Published, StartPoint};
-    use crate::types::{Data, log_id, vote_in};
+    use crate::state::published::{Published, StartPoint};
+    use crate::state::types::{Data, log_id, vote_in};
 
     struct Fixture {
         engine: Engine,

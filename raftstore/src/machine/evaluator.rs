@@ -29,9 +29,9 @@ use bytes::Bytes;
 use neokv_encoding::region::Descriptor;
 use neokv_engine::{Engine, RowWrites, Unapplied};
 
-use crate::attachments::Attachments;
+use crate::base::overtaking::Overtaking;
+use crate::machine::attachments::Attachments;
 use crate::machine::{Outcome, Stamp, StateMachine};
-use crate::overtaking::Overtaking;
 
 /// Evaluates commands on the leader. See the module.
 pub trait Evaluator<M: StateMachine>: Send + Sync + 'static {

@@ -10,6 +10,12 @@
 //!   connection on the leader:      outcomes ◀── split back to the submissions they came from
 //! ```
 
+pub(crate) mod attachments;
+pub(crate) mod changes;
+pub(crate) mod check;
+pub(crate) mod evaluator;
+pub mod loader;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,7 +24,7 @@ use neokv_encoding::region::{Descriptor, Epoch, RegionState};
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Batch, Engine, EngineError, KeyRange, RowKeys, RowWrites};
 
-use crate::changes::DataChange;
+use crate::machine::changes::DataChange;
 
 /// What the leader adds to an entry, because apply may neither read a clock nor draw a random
 /// number.
@@ -185,7 +191,7 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Adds the loads that bring this command's rows into memory. Apply waits for them while the
     /// disk is slow, but must not depend on them.
-    fn add_loads(&self, command: &Self::Command, plan: &mut crate::loader::Plan<'_>) {
+    fn add_loads(&self, command: &Self::Command, plan: &mut crate::machine::loader::Plan<'_>) {
         let _ = command;
         plan.add_hit();
     }

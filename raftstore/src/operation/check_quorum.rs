@@ -16,10 +16,10 @@ use std::time::Duration;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 
+use crate::base::task;
 use crate::machine::StateMachine;
 use crate::region::Region;
 use crate::store::Inner;
-use crate::task;
 
 /// How often the leaders are checked.
 const TICK: Duration = Duration::from_millis(250);

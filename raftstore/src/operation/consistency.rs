@@ -28,12 +28,12 @@ use neokv_encoding::raft::Peer;
 use neokv_encoding::region::Descriptor;
 use tokio::time::Instant;
 
-use crate::backoff::Backoff;
-use crate::digest::{self, DigestAnswer, State};
-use crate::error::StoreError;
+use crate::base::backoff::Backoff;
+use crate::base::error::StoreError;
+use crate::base::metrics;
 use crate::machine::StateMachine;
-use crate::metrics;
 use crate::region::Region;
+use crate::snapshot::digest::{self, DigestAnswer, State};
 use crate::store::Inner;
 use crate::transport::comparison::{Consistency, ReplicaDigest};
 use crate::transport::{MessageKind, TransportError};

@@ -18,11 +18,11 @@ use futures_util::future::join_all;
 use neokv_engine::Read;
 use tokio::sync::oneshot;
 
-use crate::blocking::block_on;
+use crate::base::blocking::block_on;
+use crate::base::task;
 use crate::machine::StateMachine;
-use crate::records;
+use crate::state::records;
 use crate::store::Inner;
-use crate::task;
 
 /// The longest pause that a tool can ask for.
 const MAX_PAUSE: Duration = Duration::from_secs(2);

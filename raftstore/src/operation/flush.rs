@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use neokv_encoding::raft::Peer;
 
-use crate::blocking::blocking;
-use crate::error::StoreError;
+use crate::base::blocking::blocking;
+use crate::base::error::StoreError;
 use crate::machine::StateMachine;
 use crate::region::Region;
 use crate::transport::MessageKind;

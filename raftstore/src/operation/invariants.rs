@@ -63,7 +63,7 @@ mod tests {
 
     use super::*;
     use crate::apply::AdminRefusal;
-    use crate::records;
+    use crate::state::records;
 
     fn breach_of(
         change: &Change,

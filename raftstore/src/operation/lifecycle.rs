@@ -41,7 +41,7 @@
 //! The removal clears everything that no other Region of the store owns by then. It does not rely
 //! on the replica's own descriptor, which may be old, or missing. A *start* is more careful: rows
 //! that no Region owns and no unfinished removal names may be all that is left of a Region whose
-//! records were lost. It refuses to go on, see [`crate::open`].
+//! records were lost. It refuses to go on, see [`crate::operation::open`].
 //!
 //! A successor under a greater peer id comes only after that: [`Store::create_empty`] first
 //! finishes the removal of its predecessor, which may still run.
@@ -61,18 +61,18 @@ use neokv_encoding::raft::{LogId, Membership, Peer, PeerRole};
 use neokv_encoding::region::{Applied, Descriptor, Epoch, Replica, ReplicaState};
 use neokv_engine::{Durability, Engine, EngineError, LogBatch};
 
-use crate::blocking::blocking;
-use crate::error::StoreError;
+use crate::base::blocking::blocking;
+use crate::base::error::StoreError;
+use crate::base::task;
 use crate::machine::StateMachine;
-use crate::ownership::OwnershipGuard;
-use crate::ranges;
-use crate::records::{self, Recorded};
 use crate::region::Region;
-use crate::shape::{self, Records};
 use crate::snapshot;
+use crate::state::ownership::OwnershipGuard;
+use crate::state::ranges;
+use crate::state::records::{self, Recorded};
+use crate::state::shape::{self, Records};
+use crate::state::types::Origin;
 use crate::store::{Inner, Store};
-use crate::task;
-use crate::types::Origin;
 
 /// Where every Region's log begins.
 pub(super) const START: LogId = LogId { term: 0, index: 5 };

@@ -40,14 +40,14 @@ use openraft::{ChangeMembers, ServerState};
 
 use super::{elsewhere, lifecycle, unknown_outcome};
 use crate::apply::OperationContext;
-use crate::error::StoreError;
+use crate::base::error::StoreError;
+use crate::base::task;
 use crate::inspection::EventKind;
 use crate::machine::StateMachine;
-use crate::published::Published;
 use crate::region::Region;
+use crate::state::published::Published;
+use crate::state::types::{CommittedLeaderId, LogId, StoreNode, TypeConfig, log_id_in};
 use crate::store::Inner;
-use crate::task;
-use crate::types::{CommittedLeaderId, LogId, StoreNode, TypeConfig, log_id_in};
 
 type Metrics = openraft::RaftMetrics<TypeConfig>;
 
@@ -376,7 +376,7 @@ mod tests {
     use neokv_engine::{Engine, Options};
 
     use super::*;
-    use crate::records;
+    use crate::state::records;
 
     #[test]
     fn the_descriptor_follows_the_configuration() {

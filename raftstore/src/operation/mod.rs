@@ -52,6 +52,9 @@ mod invariants;
 pub(crate) mod lifecycle;
 pub(crate) mod membership;
 mod merge;
+pub(crate) mod open;
+pub(crate) mod reconcile;
+pub(crate) mod replay;
 mod restart;
 mod rewind;
 pub(crate) mod split;
@@ -70,14 +73,14 @@ use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use tokio::sync::oneshot;
 
 use crate::apply::{AdminOutcome, AdminRefusal, Change, OperationContext, Operations};
-use crate::error::StoreError;
+use crate::base::error::StoreError;
 use crate::machine::{ApplyError, StateMachine};
-use crate::published::{Merging, Published};
 use crate::region::Region;
+use crate::state::published::{Merging, Published};
+use crate::state::types::{Completion, Data, Responder, TypeConfig, WriteResult};
 use crate::store::Inner;
 use crate::transport::reshape::Request;
 use crate::transport::{Message, MessageKind, TransportError};
-use crate::types::{Completion, Data, Responder, TypeConfig, WriteResult};
 
 /// Which parts of the epoch must be those that the command was made for.
 #[derive(Debug, Clone, Copy)]

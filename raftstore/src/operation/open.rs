@@ -27,15 +27,15 @@ use futures_util::{StreamExt, stream};
 use neokv_encoding::region::ReplicaState;
 use neokv_engine::Engine;
 
-use crate::blocking::blocking;
+use crate::base::blocking::blocking;
+use crate::base::error::StoreError;
+use crate::base::task;
 use crate::config::{Config, Execution};
-use crate::error::StoreError;
 use crate::machine::StateMachine;
 use crate::operation::{Dispatch, check_quorum, consistency, hibernate, step_down, takeover};
-use crate::records::{self, Recorded};
 use crate::snapshot::{self, Broken};
+use crate::state::records::{self, Recorded};
 use crate::store::{Inner, Store, disk_work, janitor};
-use crate::task;
 use crate::transport::Transport;
 
 /// Regions that are started at the same time.

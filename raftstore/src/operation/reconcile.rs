@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use neokv_encoding::region::{Descriptor, Epoch};
 use neokv_encoding::slot::SLOTS;
 
-use crate::error::StoreError;
+use crate::base::error::StoreError;
 use crate::machine::StateMachine;
 use crate::store::Store;
 

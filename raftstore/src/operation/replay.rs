@@ -23,17 +23,17 @@ use neokv_engine::Engine;
 use openraft::EntryPayload;
 
 use crate::apply::{Applier, ApplierParts, ApplyPool, Chunk};
-use crate::clock::Clock;
-use crate::error::StoreError;
+use crate::base::clock::Clock;
+use crate::base::error::StoreError;
+use crate::base::region_clock::RegionClock;
+use crate::health::space::SpaceAlarm;
 use crate::log::{GroupLog, TailBudget, TailLimits};
 use crate::machine::StateMachine;
 use crate::operation::ApplyOnly;
-use crate::published::{Published, StartPoint};
-use crate::records::{self, Recorded};
-use crate::region_clock::RegionClock;
-use crate::shape::{Routes, Shape};
-use crate::space::SpaceAlarm;
-use crate::types::{Entry, config_out, is_sole_voter};
+use crate::state::published::{Published, StartPoint};
+use crate::state::records::{self, Recorded};
+use crate::state::shape::{Routes, Shape};
+use crate::state::types::{Entry, config_out, is_sole_voter};
 
 /// Bytes of entries that are read at once, and of effects that are one write.
 const AT_ONCE: usize = 1 << 20;

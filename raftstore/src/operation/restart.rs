@@ -20,14 +20,14 @@ use std::sync::Arc;
 use neokv_encoding::region::ReplicaState;
 use tokio::time::Instant;
 
-use crate::blocking::blocking;
-use crate::error::StoreError;
+use crate::base::blocking::blocking;
+use crate::base::error::StoreError;
+use crate::base::metrics;
+use crate::base::task;
 use crate::machine::StateMachine;
-use crate::metrics;
-use crate::records::{self, Recorded};
 use crate::region::Region;
+use crate::state::records::{self, Recorded};
 use crate::store::Inner;
-use crate::task;
 
 /// Starts the replica of a Region again if its group has panicked and it is time.
 pub(super) fn restart_soon<M: StateMachine>(store: &Arc<Inner<M>>, region: u64) {

@@ -15,7 +15,7 @@ use neokv_encoding::proto::{AdminCommand, RewindClock};
 use neokv_encoding::{hlc, level};
 
 use crate::apply::{AdminOutcome, AdminRefusal, OperationContext};
-use crate::error::StoreError;
+use crate::base::error::StoreError;
 use crate::machine::StateMachine;
 use crate::region::Region;
 

@@ -41,18 +41,18 @@ use neokv_engine::Durability;
 
 use super::{damaged, lifecycle};
 use crate::apply::{AdminOutcome, AdminRefusal, OperationContext};
-use crate::backoff::Backoff;
-use crate::blocking::blocking;
-use crate::error::StoreError;
+use crate::base::backoff::Backoff;
+use crate::base::blocking::blocking;
+use crate::base::error::StoreError;
+use crate::base::metrics;
+use crate::base::task;
+use crate::health::space::MayBeFull;
 use crate::inspection::EventKind;
 use crate::machine::{ApplyError, StateMachine};
-use crate::metrics;
-use crate::records::{self, Recorded};
 use crate::region::Region;
-use crate::shape;
-use crate::space::MayBeFull;
+use crate::state::records::{self, Recorded};
+use crate::state::shape;
 use crate::store::Inner;
-use crate::task;
 
 /// Stands in the tombstone of a Region that never had a peer on this store. Any peer may follow it.
 const NO_PEER: u64 = 0;
@@ -312,7 +312,7 @@ impl<M: StateMachine> Inner<M> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ranges;
+    use crate::state::ranges;
     use crate::testing::{self, Nothing};
 
     fn parent() -> Descriptor {

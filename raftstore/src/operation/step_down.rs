@@ -1,4 +1,4 @@
-//! A store that must not lead gives up its Regions ([`crate::monitor`] says when).
+//! A store that must not lead gives up its Regions ([`crate::health::monitor`] says when).
 //!
 //! Its replicas are *suspended*: they serve nothing as leaders, and send neither heartbeats nor
 //! vote requests. That alone gets each Region a new leader after an election timeout. To spare that
@@ -18,14 +18,14 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 
 use super::takeover::neighbours;
+use crate::base::task;
+use crate::health::monitor::{Ineligible, Monitor};
 use crate::machine::StateMachine;
-use crate::monitor::{Ineligible, Monitor};
 use crate::region::Region;
+use crate::state::types::TypeConfig;
 use crate::store::Inner;
-use crate::task;
 use crate::transport::probe::probe;
 use crate::transport::{MessageKind, wire};
-use crate::types::TypeConfig;
 
 type Metrics = openraft::RaftMetrics<TypeConfig>;
 

@@ -27,9 +27,9 @@
 //! campaigns as if the leader had asked it to take over, which the others grant all the same. Raft
 //! does not need the promise to be correct: a new leader has every acknowledged write, and the old
 //! one, should it live after all, commits nothing without its majority. Reads do not need it
-//! either, because each of them is confirmed by the majority ([`crate::read`]). With one exception:
-//! where reads rely on the promise (`Config::lease_reads`) it is kept, and the first voter
-//! campaigns when it is over.
+//! either, because each of them is confirmed by the majority ([`crate::group::read`]). With one
+//! exception: where reads rely on the promise (`Config::lease_reads`) it is kept, and the first
+//! voter campaigns when it is over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -39,15 +39,15 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use tokio::task::JoinHandle;
 
+use crate::base::metrics;
+use crate::base::random::place_of;
+use crate::base::task;
 use crate::group::Raft;
 use crate::inspection::EventKind;
 use crate::machine::StateMachine;
-use crate::metrics;
-use crate::random::place_of;
 use crate::region::Region;
+use crate::state::types::Vote;
 use crate::store::Inner;
-use crate::task;
-use crate::types::Vote;
 
 /// How often it is looked which stores have replicas of the Regions here.
 const LOOK: Duration = Duration::from_secs(1);

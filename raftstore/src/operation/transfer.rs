@@ -29,13 +29,13 @@ use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::time::timeout;
 
 use super::takeover::campaign_at_once;
-use crate::error::StoreError;
+use crate::base::error::StoreError;
+use crate::base::random::place_of;
 use crate::group::Raft;
 use crate::machine::StateMachine;
-use crate::random::place_of;
 use crate::region::{MAX_LAG, Region};
+use crate::state::types::{TypeConfig, Vote};
 use crate::store::Store;
-use crate::types::{TypeConfig, Vote};
 
 /// How long each step may take: writes wait during the last two of three.
 const STEP: Duration = Duration::from_secs(1);

@@ -20,11 +20,11 @@ use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 
 use super::Region;
-use crate::blocking::blocking;
-use crate::error::StoreError;
+use crate::base::blocking::blocking;
+use crate::base::error::StoreError;
 use crate::machine::StateMachine;
-use crate::records;
-use crate::types::LogId;
+use crate::state::records;
+use crate::state::types::LogId;
 
 /// How long one step may take.
 const STEP: Duration = Duration::from_secs(10);
@@ -113,7 +113,7 @@ impl<M: StateMachine> Region<M> {
         let waiting = raft.wait(None);
         let purged = waiting.metrics(|metrics| reached(&metrics.purged), "purge");
         self.within("the log purge", purged).await?;
-        crate::metrics::PURGES.add(1);
+        crate::base::metrics::PURGES.add(1);
         Ok(true)
     }
 

@@ -1,9 +1,9 @@
-//! A follower's part in [flow control](crate::flow).
+//! A follower's part in [flow control](crate::health::flow).
 
 use neokv_engine::reserve::Shortage;
 
 use super::Region;
-use crate::flow::followers::UNAPPLIED_BYTES;
+use crate::health::flow::followers::UNAPPLIED_BYTES;
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Region<M> {

@@ -27,22 +27,22 @@ pub(crate) use self::status::MAX_LAG;
 pub use self::status::{Role, Status};
 pub use self::trouble::Trouble;
 use crate::apply::Applier;
+use crate::base::error::{ProposeError, ReadError, StoreError};
+use crate::base::metrics;
+use crate::base::region_clock::RegionClock;
 use crate::config::Config;
-use crate::digest::Digests;
-use crate::error::{ProposeError, ReadError, StoreError};
+use crate::group::propose::{Caller, Done, Progress, Proposer, SubmissionResult};
+use crate::group::read::ReadRounds;
 use crate::group::{Pace, Raft};
+use crate::health::monitor::Ineligible;
 use crate::log::GroupLog;
 use crate::machine::StateMachine;
-use crate::metrics;
-use crate::monitor::Ineligible;
-use crate::propose::{Caller, Done, Progress, Proposer, SubmissionResult};
-use crate::published::Published;
-use crate::read::ReadRounds;
-use crate::region_clock::RegionClock;
-use crate::shape::Shape;
 use crate::snapshot::Snapshots;
+use crate::snapshot::digest::Digests;
+use crate::state::published::Published;
+use crate::state::shape::Shape;
+use crate::state::types::TypeConfig;
 use crate::transport::link::Sender;
-use crate::types::TypeConfig;
 
 /// A replica of a Region. Shared by `Arc`; every method may be called from any number of tasks at
 /// once.

@@ -1,4 +1,5 @@
-//! Reads of a Region: the permission, and the rows. [`crate::read`] tells why they are the latest.
+//! Reads of a Region: the permission, and the rows. [`crate::group::read`] tells why they are the
+//! latest.
 
 use std::time::Duration;
 
@@ -8,12 +9,12 @@ use neokv_engine::{BudgetedRead, CachedRead, Read, ReadBudget, Tier};
 use tokio::time::Instant;
 
 use super::Region;
-use crate::error::ReadError;
+use crate::base::error::ReadError;
+use crate::group::read::ReadPoint;
 use crate::machine::StateMachine;
-use crate::read::ReadPoint;
+use crate::state::types::Vote;
 use crate::transport::confirmation::Verdict;
 use crate::transport::wire::Confirmed;
-use crate::types::Vote;
 
 /// The moment at which a read has begun.
 #[derive(Clone, Copy)]

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::Region;
+use crate::base::task;
 use crate::group;
 use crate::machine::StateMachine;
-use crate::task;
 use crate::transport::wire::Writer;
 use crate::transport::{Message, MessageKind};
 

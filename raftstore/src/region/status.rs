@@ -11,7 +11,7 @@ use openraft::{Instant as _, RaftMetrics, ServerState};
 
 use super::Region;
 use crate::machine::StateMachine;
-use crate::types::{TypeConfig, log_id_out};
+use crate::state::types::{TypeConfig, log_id_out};
 
 /// Entries that a follower may lack and still count as caught up.
 pub(crate) const MAX_LAG: u64 = 1000;
@@ -165,7 +165,7 @@ impl<M: StateMachine> Region<M> {
         let purged = metrics.purged.map_or(0, |id| id.index);
         let needed = purged.max(metrics.last_log_index.unwrap_or(0).saturating_sub(MAX_LAG));
         let failed = self.failed_transfer.lock().filter(|(_, at)| at.elapsed() < TRANSFER_BACKOFF);
-        let lags = |peer: u64, matched: &Option<crate::types::LogId>| {
+        let lags = |peer: u64, matched: &Option<crate::state::types::LogId>| {
             matched.is_none_or(|id| id.index < needed) || failed.is_some_and(|(to, _)| to == peer)
         };
         let followers = metrics.replication.iter().flatten().filter(|(id, _)| **id != self.peer);

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use neokv_encoding::raft::PeerRole;
 
 use super::Region;
+use crate::base::task;
 use crate::group::allow_campaigns;
+use crate::health::monitor::{Ineligible, Monitor};
 use crate::machine::StateMachine;
-use crate::monitor::{Ineligible, Monitor};
-use crate::task;
 
 impl<M: StateMachine> Region<M> {
     /// Suspends the replica if its store is ineligible, or lets it lead again.

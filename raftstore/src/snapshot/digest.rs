@@ -22,11 +22,11 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::blocking::in_background_of;
-use crate::error::StoreError;
-use crate::panics;
-use crate::ranges::FamilyRange;
-use crate::records;
+use crate::base::blocking::in_background_of;
+use crate::base::error::StoreError;
+use crate::base::panics;
+use crate::state::ranges::FamilyRange;
+use crate::state::records;
 use crate::transport::TransportError;
 use crate::transport::wire::{Reader, Writer};
 

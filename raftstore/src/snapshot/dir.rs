@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use neokv_encoding::snapshot::{self, Manifest};
 use neokv_engine::transfer::RangeFile;
 
-use crate::error::StoreError;
+use crate::base::error::StoreError;
 
 /// Numbers directories within this process.
 static NEXT: AtomicU64 = AtomicU64::new(0);

@@ -34,14 +34,14 @@ use neokv_engine::{Engine, LogBatch};
 use super::dir::{Dir, Package, file_path, files, io, sync_dir, write_whole};
 use super::source::{Received, RegionSource, SnapshotData, Source};
 use crate::apply::Applier;
-use crate::error::StoreError;
+use crate::base::error::StoreError;
+use crate::base::metrics;
 use crate::machine::StateMachine;
-use crate::metrics;
-use crate::ownership::{Claim, Ownership};
-use crate::ranges::{self, FamilyRange};
-use crate::records;
-use crate::shape::{self, Reshaped, Shape};
-use crate::types::{LogId, log_id_in};
+use crate::state::ownership::{Claim, Ownership};
+use crate::state::ranges::{self, FamilyRange};
+use crate::state::records;
+use crate::state::shape::{self, Reshaped, Shape};
+use crate::state::types::{LogId, log_id_in};
 
 /// Name of the file that says an install was begun.
 pub(crate) const INSTALL: &str = "INSTALL";

@@ -33,6 +33,7 @@
 //! Modules: [`dir`] directories of transfers, [`source`] taking one, [`mod@send`], [`receive`],
 //! [`mod@install`], [`recovery`] what is left of them at a start.
 
+pub(crate) mod digest;
 mod dir;
 mod install;
 mod receive;

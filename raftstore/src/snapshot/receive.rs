@@ -23,12 +23,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::dir::{Dir, Package, file_path, sync_dir};
-use crate::blocking::blocking;
+use crate::base::blocking::blocking;
 use crate::config::Config;
-use crate::monitor::Monitor;
+use crate::health::monitor::Monitor;
+use crate::state::types::{Origin, Vote};
 use crate::transport::TransportError;
 use crate::transport::wire::{Reader, Writer};
-use crate::types::{Origin, Vote};
 
 /// A transfer that has not moved for so long is stuck if its sender has failed a probe meanwhile.
 const ORPHANED_AFTER: Duration = Duration::from_secs(2);

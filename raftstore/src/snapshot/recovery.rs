@@ -28,11 +28,11 @@ use neokv_engine::transfer::verify;
 
 use super::dir::{Dir, files, io, is_transfer, sync_dir};
 use super::install::{INSTALL, finished, fits, replace};
-use crate::error::StoreError;
+use crate::base::error::StoreError;
 use crate::machine::StateMachine;
-use crate::records;
-use crate::shape;
-use crate::types::{Origin, log_id_in};
+use crate::state::records;
+use crate::state::shape;
+use crate::state::types::{Origin, log_id_in};
 
 /// Regions whose data was being replaced and cannot be: they must not start. By id, with the cause.
 pub(crate) type Broken = BTreeMap<u64, StoreError>;

@@ -22,14 +22,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::dir::Dir;
 use super::source::{SnapshotData, Source};
-use crate::blocking::{DroppedInBackground, blocking};
+use crate::base::blocking::{DroppedInBackground, blocking};
+use crate::base::error::StoreError;
+use crate::base::metrics;
 use crate::config::Config;
-use crate::error::StoreError;
-use crate::metrics;
+use crate::state::types::Vote;
 use crate::transport::link::Link;
 use crate::transport::wire::{Reader, Writer};
 use crate::transport::{MessageKind, TransportError};
-use crate::types::Vote;
 
 /// Bounds on what a store sends.
 pub(crate) struct SendLimits {

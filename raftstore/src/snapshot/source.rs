@@ -9,11 +9,11 @@ use neokv_engine::Engine;
 use neokv_engine::transfer::{Export, ExportLimits, Pace, RangeFile};
 
 use super::dir::{Package, file_path, io};
-use crate::blocking::DroppedInBackground;
-use crate::error::StoreError;
+use crate::base::blocking::DroppedInBackground;
+use crate::base::error::StoreError;
 use crate::machine::StateMachine;
-use crate::ownership::Claim;
-use crate::records;
+use crate::state::ownership::Claim;
+use crate::state::records;
 
 /// Where the data of a snapshot is.
 pub(crate) enum SnapshotData {

@@ -27,19 +27,19 @@ use super::receive::{Arrived, Receiver};
 use super::recovery::{discard, recover};
 use super::source::{Received, RegionSource, Source};
 use crate::apply::Applier;
-use crate::clock::Clock;
+use crate::base::clock::Clock;
+use crate::base::error::StoreError;
+use crate::base::random::SplitMix64;
 use crate::config::Config;
-use crate::error::StoreError;
+use crate::health::space::SpaceAlarm;
 use crate::machine::StateMachine;
-use crate::ownership::Ownership;
-use crate::random::SplitMix64;
-use crate::records;
-use crate::shape;
-use crate::space::SpaceAlarm;
+use crate::state::ownership::Ownership;
+use crate::state::records;
+use crate::state::shape;
+use crate::state::types::log_id_in;
 use crate::testing::{self, Nothing};
 use crate::transport::TransportError;
 use crate::transport::wire::{Reader, Writer};
-use crate::types::log_id_in;
 
 /// How often two messages are made to meet, where only some meetings are close ones.
 const RACES: usize = 2000;

@@ -22,7 +22,7 @@ use neokv_encoding::region::Descriptor;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::machine::StateMachine;
-use crate::ranges::FamilyRange;
+use crate::state::ranges::FamilyRange;
 
 /// The lock, and the claims. Clones share them.
 #[derive(Clone, Default)]

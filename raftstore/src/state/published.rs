@@ -35,11 +35,11 @@ use neokv_engine::RowWrites;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::flow::followers::FollowerDebts;
+use crate::health::flow::followers::FollowerDebts;
+use crate::health::monitor::Ineligible;
 use crate::inspection::{EventKind, Recorder};
 use crate::machine::Leadership;
-use crate::monitor::Ineligible;
-use crate::sleep::Sleep;
+use crate::state::sleep::Sleep;
 
 /// Told when the replica begins or ends to serve.
 type Watch = Box<dyn Fn(Leadership) + Send + Sync>;

@@ -15,10 +15,10 @@ use neokv_encoding::region::{Applied, Descriptor, Epoch, RegionState, Replica, R
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Direction, Engine, KeyRange, Read};
 
-use crate::error::StoreError;
+use crate::base::error::StoreError;
 use crate::machine::StateMachine;
-use crate::ranges::{self, FamilyRange};
-use crate::types::Origin;
+use crate::state::ranges::{self, FamilyRange};
+use crate::state::types::Origin;
 
 /// What is recorded about one Region.
 #[derive(Debug, Clone, PartialEq, Eq)]

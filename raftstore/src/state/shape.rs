@@ -202,7 +202,7 @@ mod tests {
     use neokv_encoding::region::Epoch;
 
     use super::*;
-    use crate::records::unknown;
+    use crate::state::records::unknown;
 
     fn listing(peers: &[u64]) -> Descriptor {
         let peer = |id: &u64| Peer { id: *id, store: *id, role: PeerRole::Voter };

@@ -136,7 +136,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Payload = EntryPayload<Data, Membership>;
     type Entry =
         openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
-    type AsyncRuntime = crate::runtime::Runtime;
+    type AsyncRuntime = crate::base::runtime::Runtime;
     type Responder<T>
         = Responder<T>
     where
@@ -411,7 +411,7 @@ mod tests {
         assert!(!clock(Origin::Peer, u64::MAX - (u64::MAX >> 2)) && !clock(Origin::Disk, u64::MAX));
         let epoch = |version, conf_ver| {
             let epoch = Epoch { version, conf_ver };
-            Origin::Peer.descriptor(Descriptor { epoch, ..crate::records::unknown(1) })
+            Origin::Peer.descriptor(Descriptor { epoch, ..crate::state::records::unknown(1) })
         };
         assert!(epoch(u64::MAX, 1).is_err() && epoch(1, u64::MAX).is_err() && epoch(1, 1).is_ok());
     }

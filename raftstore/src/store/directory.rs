@@ -16,8 +16,8 @@ use tokio::sync::Notify;
 use super::slots::SlotTable;
 use crate::machine::StateMachine;
 use crate::region::Region;
-use crate::shape::Routes;
-use crate::sleep::Awake;
+use crate::state::shape::Routes;
+use crate::state::sleep::Awake;
 
 /// See the module.
 pub(crate) struct Directory<M: StateMachine> {

@@ -12,8 +12,8 @@ use neokv_engine::simulation::{self, Place};
 use neokv_engine::{Engine, EngineError, KeyRange};
 
 use super::Inner;
-use crate::blocking::blocking;
-use crate::fence::Fence;
+use crate::base::blocking::blocking;
+use crate::health::fence::Fence;
 use crate::machine::StateMachine;
 
 /// How often the marks of other stores are saved, and the free space is measured.

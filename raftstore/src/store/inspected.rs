@@ -27,7 +27,7 @@ impl<M: StateMachine> Inspected for Inner<M> {
         &self.loader.pool
     }
 
-    fn flow_stats(&self) -> crate::flow::FlowStats {
+    fn flow_stats(&self) -> crate::health::flow::FlowStats {
         self.flow.stats()
     }
 

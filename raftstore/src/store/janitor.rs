@@ -29,15 +29,15 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 use super::Inner;
-use crate::blocking::blocking;
+use crate::base::blocking::blocking;
+use crate::base::metrics;
+use crate::base::panics;
+use crate::base::task;
 use crate::config::Config;
 use crate::log::LogWriter;
 use crate::machine::StateMachine;
-use crate::metrics;
-use crate::panics;
 use crate::region::Region;
 use crate::region::compact::DirtyRows;
-use crate::task;
 
 /// How many times its limit a log may reach while a follower needs it that is a little behind.
 const WHILE_BEHIND: u64 = 2;

@@ -1,8 +1,8 @@
 //! All Regions with a replica on this store, and what they share: engine, log writer, apply
 //! threads, Raft runtime, and the budgets that bound them together.
 //!
-//! [`crate::open`] tells how a store opens, [`crate::operation`] what happens to its Regions after
-//! that.
+//! [`crate::operation::open`] tells how a store opens, [`crate::operation`] what happens to its
+//! Regions after that.
 
 pub(crate) mod directory;
 pub(crate) mod disk_work;
@@ -31,26 +31,26 @@ use self::directory::Directory;
 use self::restarts::Restarts;
 pub use self::slots::SlotTable;
 use crate::apply::{ApplyPool, Operations};
-use crate::changes::ChangeFeed;
+use crate::base::error::StoreError;
+use crate::base::metrics;
 use crate::config::{Config, Execution};
-use crate::digest::DigestLimits;
-use crate::error::StoreError;
-use crate::evaluator::Evaluator;
-use crate::flow::FlowControl;
 use crate::group::Periods;
+use crate::group::propose::{EvaluatorSlot, QueueQuota, Rounds};
+use crate::group::read::Confirmations;
+use crate::health::flow::FlowControl;
+use crate::health::space::SpaceAlarm;
 use crate::inspection::Sessions;
-use crate::loader::Loader;
 use crate::log::writer::WriterParts;
 use crate::log::{LogWriter, TailBudget};
 use crate::machine::StateMachine;
-use crate::metrics;
-use crate::ownership::Ownership;
-use crate::propose::{EvaluatorSlot, QueueQuota, Rounds};
-use crate::read::Confirmations;
-use crate::records;
+use crate::machine::changes::ChangeFeed;
+use crate::machine::evaluator::Evaluator;
+use crate::machine::loader::Loader;
 use crate::region::Region;
+use crate::snapshot::digest::DigestLimits;
 use crate::snapshot::{Receiver, SendLimits};
-use crate::space::SpaceAlarm;
+use crate::state::ownership::Ownership;
+use crate::state::records;
 use crate::transport::callers::Callers;
 use crate::transport::{Connected, Endpoint, Transport};
 
@@ -262,7 +262,7 @@ impl<M: StateMachine> Store<M> {
         let (pool, writer) = (self.0.pool.clone(), self.0.writer.clone());
         let (fence, loader) = (self.0.config.fence.clone(), Arc::clone(&self.0.loader));
         let runtime = self.0.runtime.lock().take();
-        let threads = crate::blocking::spawn_blocking(move || {
+        let threads = crate::base::blocking::spawn_blocking(move || {
             pool.stop();
             writer.stop();
             if let Some(fence) = &fence {

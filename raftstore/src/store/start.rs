@@ -11,26 +11,26 @@ use tokio::time::Instant;
 
 use super::{Inner, SHUT_DOWN};
 use crate::apply::{Applier, ApplierParts, Preloader};
-use crate::blocking::blocking;
+use crate::base::blocking::blocking;
+use crate::base::error::StoreError;
+use crate::base::panics;
+use crate::base::region_clock::RegionClock;
+use crate::base::task;
 use crate::config::Execution;
-use crate::digest::Digests;
-use crate::error::StoreError;
+use crate::group::propose::{EvaluationParts, Proposer, ProposerParts};
+use crate::group::read::{Asked, Confirmer, ReadRounds};
 use crate::group::{self, Adapter, LogStore, Pace, PeerConnections, Raft, Unlisted};
 use crate::inspection::{EventKind, Recorder};
 use crate::log::{GroupLog, TailLimits};
 use crate::machine::{Leadership, StateMachine};
-use crate::panics;
-use crate::propose::{EvaluationParts, Proposer, ProposerParts};
-use crate::published::{Published, StartPoint};
-use crate::read::{Asked, Confirmer, ReadRounds};
-use crate::records::{self, Recorded};
 use crate::region::{OperationTimeouts, Region};
-use crate::region_clock::RegionClock;
-use crate::shape::{Routes, Shape};
 use crate::snapshot::Snapshots;
-use crate::task;
+use crate::snapshot::digest::Digests;
+use crate::state::published::{Published, StartPoint};
+use crate::state::records::{self, Recorded};
+use crate::state::shape::{Routes, Shape};
+use crate::state::types::is_sole_voter;
 use crate::transport::link::Sender;
-use crate::types::is_sole_voter;
 
 /// What a group is built from.
 struct Parts<M: StateMachine> {

@@ -25,16 +25,16 @@ use parking_lot::Mutex;
 
 use super::{Inner, Store};
 use crate::apply::Operations;
+use crate::base::error::{ProposeError, ReadError, StoreError};
 use crate::config::Config;
-use crate::error::{ProposeError, ReadError, StoreError};
+use crate::group::propose::Done;
 use crate::machine::{ApplyContext, ApplyError, Outcome, StateMachine};
-use crate::propose::Done;
-use crate::records;
 use crate::region::NotServing;
+use crate::state::records;
+use crate::state::types::{Entry, TypeConfig, Vote, log_id};
 use crate::testing::{self, Nothing};
 use crate::transport::wire::{Reader, Writer, append_out};
 use crate::transport::{Message, MessageKind, NoPeers, TransportError};
-use crate::types::{Entry, TypeConfig, Vote, log_id};
 
 async fn empty_store(dir: &std::path::Path) -> Store<Nothing> {
     let config = Config::new(1, dir.join("snapshots"));
@@ -280,8 +280,11 @@ async fn the_directory_follows_sleep_and_peers_without_a_scan() {
     let store = store(dir.path()).await;
     let (directory, region) = (&store.0.directory, store.region(1).unwrap());
     assert_eq!((directory.all_awake().len(), Vec::from_iter(directory.stores())), (1, vec![1, 2]));
-    let nap =
-        crate::sleep::Nap { leader_store: 2, last_index: 0, since: std::time::Instant::now() };
+    let nap = crate::state::sleep::Nap {
+        leader_store: 2,
+        last_index: 0,
+        since: std::time::Instant::now(),
+    };
     region.published.sleep.begin(nap, || {});
     assert!(directory.all_awake().is_empty());
     assert!(region.published.sleep.end());

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::wire::{Reader, Writer};
 use super::{Message, MessageKind, TransportError};
-use crate::types::Vote;
+use crate::state::types::Vote;
 
 /// Asks whether a peer's vote is still this one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use neokv_encoding::region::Descriptor;
 use super::probe::probe;
 use super::{Message, MessageKind, Transport, TransportError};
 use crate::config::Config;
-use crate::monitor::Ineligible;
-use crate::shape::Shape;
+use crate::health::monitor::Ineligible;
+use crate::state::shape::Shape;
 
 /// One replica as the sender of messages.
 #[derive(Clone)]
@@ -30,7 +30,7 @@ impl Sender {
         Link { sender: self.clone(), to, store }
     }
 
-    /// Whether this replica may vote and campaign: see [`crate::fence`].
+    /// Whether this replica may vote and campaign: see [`crate::health::fence`].
     pub(crate) fn may_vote(&self) -> bool {
         let descriptor = self.shape.descriptor();
         let voters = descriptor.peers.iter().filter(|peer| peer.role == PeerRole::Voter);

@@ -17,7 +17,7 @@ use neokv_engine::reserve::Shortage;
 
 use super::wire::{Reader, Writer};
 use super::{Message, MessageKind, Transport, TransportError};
-use crate::monitor::{Monitor, PeerStatus};
+use crate::health::monitor::{Monitor, PeerStatus};
 
 /// How long a probe waits for its answer.
 const TIMEOUT: Duration = Duration::from_secs(2);

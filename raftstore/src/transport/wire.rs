@@ -33,7 +33,9 @@ use openraft::raft::{
 };
 
 use super::{MessageKind, TransportError};
-use crate::types::{LogId, Origin, TypeConfig, Vote, entry_in, entry_out, entry_weight, log_id};
+use crate::state::types::{
+    LogId, Origin, TypeConfig, Vote, entry_in, entry_out, entry_weight, log_id,
+};
 
 const VERSION: u8 = 1;
 
@@ -454,7 +456,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::types::{Data, Entry};
+    use crate::state::types::{Data, Entry};
 
     fn vote(term: u64) -> Vote {
         Vote { leader_id: LeaderId { term, voted_for: 2 }, committed: true }

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use neokv_encoding::family::Family;
 use neokv_encoding::marker;
-use neokv_engine::wal::dump::WalTail;
+use neokv_engine::recovery::wal::dump::WalTail;
 use neokv_engine::{EngineError, KeyRange};
 use tokio::net::UnixStream;
 use tokio::runtime::{Builder, Runtime};

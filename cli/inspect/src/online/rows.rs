@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
+use neokv_engine::recovery::wal::dump::{LoggedWrite, WalWrite};
 use neokv_engine::sst::SstFile;
 use neokv_engine::transfer::LivePage;
-use neokv_engine::wal::dump::{LoggedWrite, WalWrite};
 use neokv_engine::{Direction, FamilyStats, KeyRange, Space};
 
 use super::Session;

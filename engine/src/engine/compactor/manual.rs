@@ -2,7 +2,7 @@
 //!
 //! How much a compaction will write is unknown: after FLUSHALL it reads everything and writes
 //! nothing. So RocksDB tries the whole range first, and is cancelled if it takes too much space.
-//! Then the range is compacted in [steps](crate::steps).
+//! Then the range is compacted in [steps](crate::disk::steps).
 
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
@@ -14,10 +14,10 @@ use neokv_encoding::family::Family;
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 
 use super::Engine;
-use crate::error::{EngineError, Result};
-use crate::range::KeyRange;
+use crate::base::error::{EngineError, Result};
+use crate::base::range::KeyRange;
+use crate::disk::steps::{File, LAST, Limits, MIN_DIVISIBLE_BYTES};
 use crate::simulation;
-use crate::steps::{File, LAST, Limits, MIN_DIVISIBLE_BYTES};
 
 /// How often the free space is measured during a compaction. A file grows by a megabyte meanwhile.
 const WATCH_INTERVAL: Duration = Duration::from_millis(5);

@@ -3,10 +3,10 @@
 //! RocksDB starts a compaction whether or not its outputs will fit, and repeats a failed one every
 //! second. So while the largest one that it could choose exceeds the
 //! [budget](Engine::compaction_budget), its compactions of that column family are **held back**,
-//! and this thread compacts the family in [steps](crate::steps).
+//! and this thread compacts the family in [steps](crate::disk::steps).
 //!
 //! In between, it builds the row cache's [filters](Engine::build_filters), and sizes the
-//! [ballast](crate::ballast).
+//! [ballast](crate::disk::ballast).
 
 mod manual;
 
@@ -21,11 +21,11 @@ use parking_lot::Mutex;
 use rocksdb::{CompactionOptions, DBCompressionType, properties};
 
 use super::Engine;
-use crate::ballast::Peak;
-use crate::error::{EngineError, Result};
-use crate::families;
-use crate::per_family::PerFamily;
-use crate::steps::{File, LAST, Levels, Limits, Step};
+use crate::base::error::{EngineError, Result};
+use crate::base::per_family::PerFamily;
+use crate::disk::ballast::Peak;
+use crate::disk::steps::{File, LAST, Levels, Limits, Step};
+use crate::rocks::families;
 
 /// How often the free space is measured while no step is due.
 const INTERVAL: Duration = Duration::from_millis(250);

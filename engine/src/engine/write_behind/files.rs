@@ -14,9 +14,9 @@
 //! So a file that is gone has been ingested. One that is left may be ingested twice, which is
 //! harmless: no newer row is written until the mark is removed.
 //!
-//! A large store has a file of `metadata` for each [partition](crate::level0). A busy lane of the
-//! change journal gets its own file too. That overlaps no older file, so RocksDB puts it in the
-//! last level and never compacts it.
+//! A large store has a file of `metadata` for each [partition](crate::rocks::level0). A busy lane
+//! of the change journal gets its own file too. That overlaps no older file, so RocksDB puts it in
+//! the last level and never compacts it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -30,9 +30,9 @@ use rocksdb::{IngestExternalFileOptions, SstFileWriter};
 
 use super::super::{Durability, Engine};
 use super::pace::Pace;
-use crate::error::{EngineError, Result};
-use crate::families::{self, BEHIND_DIR as DIR};
-use crate::level0;
+use crate::base::error::{EngineError, Result};
+use crate::rocks::families::{self, BEHIND_DIR as DIR};
+use crate::rocks::level0;
 use crate::rows::Behind;
 use crate::simulation::{self, Place};
 
@@ -213,8 +213,8 @@ fn set_mark(engine: &Engine, is_set: bool) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::options::Options;
-    use crate::range::{Direction, KeyRange};
+    use crate::base::options::Options;
+    use crate::base::range::{Direction, KeyRange};
     use crate::read::Read;
 
     /// More than a batch takes.

@@ -15,8 +15,8 @@ use neokv_encoding::family::Family;
 use rocksdb::{WriteBatch, properties};
 
 use super::{Durability, Engine, Inner};
-use crate::error::{EngineError, Result};
-use crate::range::{FamilyRanges, KeyRange};
+use crate::base::error::{EngineError, Result};
+use crate::base::range::{FamilyRanges, KeyRange};
 use crate::rows::Behind;
 use crate::simulation::{self, Place};
 
@@ -267,8 +267,8 @@ mod tests {
     mod power_loss;
 
     use super::*;
-    use crate::health::{Health, MAX_WRITE_BEHIND_FAILURES};
-    use crate::options::Options;
+    use crate::base::options::Options;
+    use crate::rocks::health::{Health, MAX_WRITE_BEHIND_FAILURES};
 
     #[test]
     fn a_discarded_range_is_deleted_before_it_is_used_again() {
@@ -297,7 +297,7 @@ mod tests {
             engine.write_behind(vec![batch]).unwrap();
         };
         // A file is in the way of the directory.
-        let obstacle = dir.path().join(crate::families::BEHIND_DIR);
+        let obstacle = dir.path().join(crate::rocks::families::BEHIND_DIR);
         std::fs::write(&obstacle, "").unwrap();
         write();
         (0..MAX_WRITE_BEHIND_FAILURES).for_each(|_| _ = engine.drain().unwrap_err());

@@ -10,8 +10,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::super::Engine;
-use crate::families::MIN_TUNED_RATE;
-use crate::token_bucket::{TokenBucket, nanos};
+use crate::base::token_bucket::{TokenBucket, nanos};
+use crate::rocks::families::MIN_TUNED_RATE;
 
 /// Bytes between two checks of the rate.
 const STEP: u64 = 256 << 10;
@@ -78,7 +78,7 @@ mod tests {
     use neokv_encoding::family::Family;
 
     use super::*;
-    use crate::options::Options;
+    use crate::base::options::Options;
 
     #[test]
     fn bytes_are_due_at_the_rate() {

@@ -8,9 +8,9 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use parking_lot::Mutex;
 
 use super::{Cursor, Position, RowKey};
-use crate::deleted::{DeletedRuns, count_tombstone};
-use crate::error::Result;
-use crate::range::{Direction, KeyRange, after};
+use crate::base::error::Result;
+use crate::base::range::{Direction, KeyRange, after};
+use crate::read::deleted::{DeletedRuns, count_tombstone};
 
 /// Minimum deleted rows for a run of their own. Skipping fewer costs no more than a seek.
 const MIN_RUN: usize = 16;

@@ -12,7 +12,7 @@ use neokv_encoding::slot_stats::SlotStats;
 use neokv_encoding::{DecodeError, chunk};
 
 use super::pass::Pass;
-use crate::error::{EngineError, Result};
+use crate::base::error::{EngineError, Result};
 
 /// The records of one Region, as format 2 has them.
 struct Region {

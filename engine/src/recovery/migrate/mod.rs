@@ -33,11 +33,11 @@ use rocksdb::{ColumnFamilyDescriptor, DB};
 use rustix::fs::{FlockOperation, flock};
 
 use self::pass::Pass;
-use crate::error::{EngineError, Result};
-use crate::families::{self, Shared};
-use crate::options::Options;
-use crate::synced::SyncedNotes;
-use crate::{marker, recovery};
+use crate::base::error::{EngineError, Result};
+use crate::base::options::Options;
+use crate::recovery::synced::SyncedNotes;
+use crate::rocks::families::{self, Shared};
+use crate::{disk::marker, recovery};
 
 /// Size at which a batch is written and synced.
 const MAX_BATCH_BYTES: usize = 4 << 20;

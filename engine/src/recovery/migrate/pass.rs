@@ -7,8 +7,8 @@ use neokv_encoding::key::decode_metadata_prefix;
 use neokv_encoding::slot::SLOTS;
 use rocksdb::{ColumnFamily, DB, ReadOptions, WriteBatch, WriteOptions};
 
-use crate::error::{EngineError, Result};
-use crate::synced::SyncedNotes;
+use crate::base::error::{EngineError, Result};
+use crate::recovery::synced::SyncedNotes;
 
 /// Interval between log lines during a scan.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);

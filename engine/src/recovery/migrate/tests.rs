@@ -12,7 +12,7 @@ use crate::disk_trace::{Disk, Event, Loss, record};
 use crate::length::short_or_long;
 use crate::{Direction, Engine, KeyRange, Read};
 
-const CHILD: &str = "migrate::tests::the_process_that_is_recorded";
+const CHILD: &str = "recovery::migrate::tests::the_process_that_is_recorded";
 /// Several batches for the log, and some that end inside a long string.
 const BATCH_BYTES: usize = 100_000;
 

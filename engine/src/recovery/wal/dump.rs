@@ -20,8 +20,8 @@ use neokv_encoding::family::Family;
 use neokv_encoding::synced::Tag;
 
 use super::{BATCH_HEADER, BLOCK, Fragment, HEADER, LOG_DATA, Part, fragment, note, sequences};
-use crate::error::{EngineError, Result};
-use crate::marker;
+use crate::base::error::{EngineError, Result};
+use crate::disk::marker;
 
 /// Writes that take effect together.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use neokv_encoding::key::{ScoreRef, SubkeyFamilyRef, prefix_end};
 use neokv_encoding::side;
 use neokv_encoding::slot::SLOTS;
 
-use crate::range::KeyRange;
+use crate::base::range::KeyRange;
 
 /// Whether the family's filter knows collections.
 pub(crate) fn has_prefix_filter(family: Family) -> bool {

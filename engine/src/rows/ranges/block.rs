@@ -16,7 +16,7 @@
 
 use std::ops::{AddAssign, Range, SubAssign};
 
-use crate::range::Direction::{self, Forward};
+use crate::base::range::Direction::{self, Forward};
 
 /// Maximum rows and bytes of a block. A batch copies each block that it writes to.
 const MAX_ROWS: usize = 64;

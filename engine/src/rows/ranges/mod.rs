@@ -6,7 +6,7 @@
 //! a long queue    [ ─── popped ─── w x y z )  only in RocksDB …
 //! ```
 //!
-//! A collection is complete from its first write, and [scans](crate::scan) add what they have
+//! A collection is complete from its first write, and [scans](crate::read::scan) add what they have
 //! read. Outside collections a range holds no rows: it only covers a run of tombstones.
 //!
 //! A range is only a copy. The table and RocksDB still have every row, so dropping a range costs
@@ -49,10 +49,10 @@ use super::room::{Held, LOOKS};
 use super::shard::{Looked, SHARDS, short};
 use super::stats::Lookups;
 use super::{RowTable, Sight, Value};
-use crate::families;
-use crate::per_family::PerFamily;
-use crate::range::{Direction, FamilyRanges, KeyRange};
-use crate::readers::{ReaderTicket, Readers};
+use crate::base::per_family::PerFamily;
+use crate::base::range::{Direction, FamilyRanges, KeyRange};
+use crate::rocks::families;
+use crate::rows::readers::{ReaderTicket, Readers};
 
 /// The ranges of all column families.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use neokv_encoding::family::Family;
 
 use super::block::Block;
-use crate::range::Direction;
+use crate::base::range::Direction;
 use crate::rows::needed::Needed;
 
 /// Maximum retired blocks of one shard. Every write to the shard's ranges looks at all of them.

@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 
 use super::block::{Block, Size};
 use super::retired::{PENDING, Retired, SetId, Stamp};
-use crate::range::{Direction, around};
+use crate::base::range::{Direction, around};
 use crate::rows::RowTable;
 
 /// The credit of a collection that is new or has been scanned.

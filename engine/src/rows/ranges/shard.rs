@@ -7,7 +7,7 @@ use hashbrown::HashTable;
 use super::block::{Block, Size};
 use super::retired::{Retired, SetId};
 use super::set::RangeSet;
-use crate::range::{Direction, FamilyRanges};
+use crate::base::range::{Direction, FamilyRanges};
 use crate::rows::shard::Looked;
 use crate::rows::stats::Lookups;
 

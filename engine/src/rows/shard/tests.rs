@@ -2,7 +2,7 @@
 
 use super::super::row::{Made, Version};
 use super::*;
-use crate::range::KeyRange;
+use crate::base::range::KeyRange;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 

@@ -7,12 +7,12 @@ use neokv_encoding::family::Family;
 use rocksdb::{ReadOptions, ReadTier};
 
 use super::Overlay;
-use crate::budget::{ReadBudget, Remaining, Tier};
-use crate::cursor::Cursor;
-use crate::error::Result;
-use crate::range::{Direction, KeyRange};
+use crate::base::error::Result;
+use crate::base::range::{Direction, KeyRange};
+use crate::read::budget::{ReadBudget, Remaining, Tier};
+use crate::read::cursor::Cursor;
+use crate::read::source::Caching;
 use crate::read::{Read, Slice};
-use crate::source::Caching;
 
 /// An [`Overlay`], borrowed or owned, that refuses to read more than a [`ReadBudget`].
 pub struct BudgetedOverlay<'a, O = &'a Overlay<'a>> {

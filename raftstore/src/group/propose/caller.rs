@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use neokv_encoding::region::Descriptor;
 
-use crate::attachments::Attachments;
 use crate::machine::Outcome;
+use crate::machine::attachments::Attachments;
 
 /// The client on whose behalf writes are proposed. Clones share it.
 ///

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use super::caller::{Done, Progress};
 use super::queue::{Returned, Waiter};
 use super::round::Round;
-use crate::error::ProposeError;
+use crate::base::error::ProposeError;
+use crate::base::metrics;
 use crate::machine::Outcome;
-use crate::metrics;
 
 /// Told what becomes of entries.
 pub(super) trait EntryEvents<C, R>: Send + Sync {
@@ -226,7 +226,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::propose::queue::AnswerSender;
+    use crate::group::propose::queue::AnswerSender;
     use crate::testing;
 
     /// Counts what it is told.

@@ -19,7 +19,7 @@
 //! The commands of one submission take effect in order, because its caller has only one at a time:
 //! of a submission that does not fit into one entry (or holds a command that must be alone in its
 //! entry), the first commands go, and the caller gets the others back together with the outcomes
-//! ([`Progress`]) and submits them again. Under [overload](crate::flow), the submissions of
+//! ([`Progress`]) and submits them again. Under [overload](crate::health::flow), the submissions of
 //! different clients take fair turns.
 //!
 //! # The fence

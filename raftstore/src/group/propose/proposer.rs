@@ -23,20 +23,20 @@ use super::queue::{AnswerSender, CommandTraits, Draft, EntryLimits, Queue, Retur
 use super::quota::QueueQuota;
 use super::round::{Floor, Round, Rounds};
 use super::window::Window;
-use crate::blocking::delay_at;
+use crate::base::blocking::delay_at;
+use crate::base::error::ProposeError;
+use crate::base::level::ActiveLevel;
+use crate::base::metrics;
+use crate::base::overtaking::Overtaking;
+use crate::base::region_clock::RegionClock;
 use crate::config::Config;
-use crate::error::ProposeError;
-use crate::flow::{Credit, FlowControl};
 use crate::group::{self, Raft};
-use crate::level::ActiveLevel;
-use crate::loader::Loader;
+use crate::health::flow::{Credit, FlowControl};
+use crate::machine::loader::Loader;
 use crate::machine::{ApplyError, Outcome, StateMachine};
-use crate::metrics;
-use crate::overtaking::Overtaking;
-use crate::published::Published;
-use crate::region_clock::RegionClock;
-use crate::shape::Shape;
-use crate::types::{CommittedLeaderId, Data, Responder, TypeConfig};
+use crate::state::published::Published;
+use crate::state::shape::Shape;
+use crate::state::types::{CommittedLeaderId, Data, Responder, TypeConfig};
 
 /// Pause before an entry is offered again to a leader that has just been elected and has not heard
 /// from its majority.

@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use super::caller::{Caller, Progress};
 use super::quota::Share;
-use crate::attachments::Attachments;
+use crate::base::error::ProposeError;
 use crate::config::Config;
-use crate::error::ProposeError;
+use crate::machine::attachments::Attachments;
 
 /// Bounds of the queue and of entries; see [`Config`].
 #[derive(Debug, Clone)]

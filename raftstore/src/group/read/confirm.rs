@@ -21,7 +21,8 @@
 //!    grants it, counts it for itself, or acknowledges an entry under it. A leader transfer is no
 //!    exception, and a restart forgets nothing. So a voter that says yes had not helped a later
 //!    term when the read arrived. A directory that may be an old copy says nothing
-//!    ([`crate::fence`]). Nor does any peer but the one that was asked: ids are never reused.
+//!    ([`crate::health::fence`]). Nor does any peer but the one that was asked: ids are never
+//!    reused.
 //! 4. **A quorum of the newest configuration in the log says yes**, of both halves in a joint one.
 //!    The leader counts only if it is a voter. Suppose that a later term had a leader when the read
 //!    arrived. The first such leader had every committed entry, and Raft appends a configuration
@@ -44,7 +45,7 @@
 //! deposes a stale leader and names its successor. A store with [`IN_FLIGHT`] unanswered messages
 //! is not asked. If the voters stay silent, the reads fail after `Config::read_timeout`.
 //!
-//! [`Published::read_index`]: crate::published::Published::read_index
+//! [`Published::read_index`]: crate::state::published::Published::read_index
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,13 +59,13 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::{Asker, Confirmer, NO_QUORUM, ReadRounds, TOO_MANY, WAITING, answer};
+use crate::base::metrics;
 use crate::config::Config;
 use crate::inspection::{Outcome, Request};
-use crate::metrics;
+use crate::state::types::{StoredMembership, Vote};
 use crate::transport::confirmation::{self, Question, Verdict};
 use crate::transport::wire::Confirmed;
 use crate::transport::{Transport, TransportError};
-use crate::types::{StoredMembership, Vote};
 
 /// Most unanswered messages to one store. They share a lane with heartbeats, and leave most of it.
 const IN_FLIGHT: usize = 256;

@@ -23,7 +23,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::config::Config;
-use crate::published::Published;
+use crate::state::published::Published;
 
 /// A sleep that is too short to matter, and what reading two clocks one after the other may differ.
 const TOLERANCE: Duration = Duration::from_millis(20);
@@ -74,8 +74,8 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::*;
-    use crate::clock::{Clock, TimeSource};
-    use crate::published::StartPoint;
+    use crate::base::clock::{Clock, TimeSource};
+    use crate::state::published::StartPoint;
 
     /// A clock that goes on while the other one stands still.
     #[derive(Clone, Default)]

@@ -190,7 +190,7 @@ fn copied_store(witness: &Fence) -> tempfile::TempDir {
     let (engine, fence) = start(dir.path(), false);
     let fence = fence.unwrap();
     identity::establish(&engine, 7, 3).unwrap();
-    let mut descriptor = crate::records::unknown(1);
+    let mut descriptor = crate::state::records::unknown(1);
     descriptor.slots = SlotRange::ALL;
     descriptor.peers = [1, 2, 3].map(|id| Peer { id, store: id, role: PeerRole::Voter }).into();
     let mut batch = engine.log_batch();

@@ -14,7 +14,7 @@ use std::time::UNIX_EPOCH;
 use neokv_encoding::meta::proto::LineageFile;
 use prost::Message;
 
-use crate::state_file::StateFile;
+use crate::base::state_file::StateFile;
 
 /// What a lineage file says about itself.
 #[derive(Debug, Default, PartialEq, Eq)]

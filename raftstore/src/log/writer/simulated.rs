@@ -8,7 +8,7 @@ use neokv_engine::simulation;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::blocking::blocking;
+use crate::base::blocking::blocking;
 
 use super::{Batcher, LogWriter, Op, RunMode, Shared, WriterParts};
 

@@ -19,8 +19,8 @@
 //! further without the log.
 
 use super::{Batcher, LogWriter, Op, RunMode, WriterParts, weight};
+use crate::base::panics;
 use crate::config::{FatalError, SyncMode};
-use crate::panics;
 
 /// An append of so many bytes is short: one command, or a few.
 const SHORT_BYTES: usize = 4 << 10;

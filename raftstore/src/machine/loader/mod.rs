@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 pub use self::plan::{Charge, Plan, Run};
 pub use self::wait::LoadTimedOut;
 use self::wait::Wait;
-use crate::level::ActiveLevel;
+use crate::base::level::ActiveLevel;
 
 /// How often a request that waits looks after the pool.
 const POLL: Duration = Duration::from_millis(20);

@@ -13,8 +13,8 @@ use super::stores;
 use crate::apply::{AdminOutcome, AdminRefusal, OperationContext};
 use crate::machine::ApplyError;
 use crate::operation::damaged;
-use crate::types::Origin;
-use crate::{records, shape};
+use crate::state::types::Origin;
+use crate::{state::records, state::shape};
 
 fn unfit(why: &str) -> AdminOutcome {
     Err(AdminRefusal::Unfit(why.to_owned()))

@@ -42,12 +42,12 @@ use neokv_encoding::region::{Descriptor, Epoch, RegionState};
 pub(super) use self::resolve::resolve_soon;
 pub(super) use self::source::{applied, remove_source_soon};
 use super::flush;
-use crate::blocking::blocking;
-use crate::error::StoreError;
+use crate::base::blocking::blocking;
+use crate::base::error::StoreError;
 use crate::machine::StateMachine;
-use crate::published::Published;
-use crate::records;
 use crate::region::Region;
+use crate::state::published::Published;
+use crate::state::records;
 use crate::store::{Inner, Store};
 use crate::transport::reshape::{Request, View};
 

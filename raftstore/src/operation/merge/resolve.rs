@@ -22,12 +22,12 @@ use neokv_encoding::proto::admin_command::Kind;
 use neokv_encoding::proto::{AbortMerge, RollbackMerge};
 
 use super::{STEP, admin, refused};
-use crate::error::StoreError;
+use crate::base::error::StoreError;
+use crate::base::task;
 use crate::machine::StateMachine;
-use crate::published::Published;
 use crate::region::Region;
+use crate::state::published::Published;
 use crate::store::Inner;
-use crate::task;
 use crate::transport::reshape::{Request, View};
 
 /// How long a store may take to have a merge aborted and to apply that.

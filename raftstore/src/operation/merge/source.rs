@@ -5,13 +5,13 @@ use std::sync::Arc;
 use neokv_encoding::proto::admin_command::Kind;
 use neokv_encoding::region::{Descriptor, ReplicaState};
 
-use crate::blocking::blocking;
-use crate::error::StoreError;
+use crate::base::blocking::blocking;
+use crate::base::error::StoreError;
+use crate::base::task;
 use crate::inspection::EventKind;
 use crate::machine::StateMachine;
 use crate::store::{Inner, Store};
-use crate::task;
-use crate::{metrics, records};
+use crate::{base::metrics, state::records};
 
 /// An admin command has given a Region the shape `new`.
 pub(crate) fn applied<M: StateMachine>(store: &Arc<Inner<M>>, new: &Descriptor, kind: &Kind) {

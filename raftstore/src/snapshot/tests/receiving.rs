@@ -39,7 +39,7 @@ async fn a_transfer_that_stops_gives_up_its_place() {
 #[tokio::test]
 async fn a_transfer_from_an_unreachable_store_gives_up_its_place_soon() {
     let dir = tempfile::tempdir().unwrap();
-    let monitor = crate::monitor::Monitor::new(crate::Clock::default(), Duration::ZERO);
+    let monitor = crate::health::monitor::Monitor::new(crate::Clock::default(), Duration::ZERO);
     let config = Config { monitor: Some(Arc::clone(&monitor)), ..Config::new(2, dir.path()) };
     let receiver = Receiver::new(&config);
     let sender = testing::descriptor(1, SlotRange::ALL).peers[0].store;
@@ -68,7 +68,7 @@ async fn a_snapshot_whose_numbers_none_can_follow_is_refused() {
     let session = offer(&receiver, 1).unwrap();
     let mut manifest = sent.clone();
     manifest.applied.log_id = Some(LogId { term: 1, index: u64::MAX });
-    let vote = crate::types::vote_in(neokv_encoding::raft::Vote::default());
+    let vote = crate::state::types::vote_in(neokv_encoding::raft::Vote::default());
     let end = Writer::new().u64(session).vote(&vote).bytes(&manifest.encode()).finish();
     assert!(receiver.end(1, end).await.is_err_and(garbled));
     let mut manifest = sent;
@@ -104,7 +104,7 @@ async fn send_package(
         let chunk = Writer::new().u64(session).u32(number).u64(0).bytes(&content).finish();
         receiver.chunk(1, chunk).await.unwrap();
     }
-    let vote = crate::types::vote_in(neokv_encoding::raft::Vote::default());
+    let vote = crate::state::types::vote_in(neokv_encoding::raft::Vote::default());
     let manifest = package.manifest.encode();
     let end = Writer::new().u64(session).vote(&vote).bytes(&manifest).finish();
     receiver.end(1, end).await
@@ -191,7 +191,7 @@ async fn an_end_beside_the_next_offer_leaves_every_place_usable() {
     let engine = store(&dir.path().join("source"), 50, SlotRange::ALL);
     let mut manifest = package(&engine, &dir.path().join("out")).manifest.clone();
     manifest.files.clear();
-    let vote = crate::types::vote_in(neokv_encoding::raft::Vote::default());
+    let vote = crate::state::types::vote_in(neokv_encoding::raft::Vote::default());
     let receiver = receiver(&dir.path().join("in"), Duration::from_secs(60));
     for round in 0..RACES {
         let session = offer(&receiver, 1).expect("the place of the last round is free");

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use super::*;
 use crate::snapshot::send::{SendError, SendLimits, send};
 use crate::snapshot::source::{FileSink, SnapshotData};
+use crate::state::types::Vote;
 use crate::transport::link::Sender;
 use crate::transport::{Message, MessageKind, Transport};
-use crate::types::Vote;
 
 /// Another store that takes every snapshot, or refuses it.
 struct Other {
@@ -37,7 +37,7 @@ impl Transport for Other {
 type Answer = Result<Bytes, TransportError>;
 
 fn vote() -> Vote {
-    crate::types::vote_in(neokv_encoding::raft::Vote::default())
+    crate::state::types::vote_in(neokv_encoding::raft::Vote::default())
 }
 
 /// A Region that remembers the pace of each of its exports, before and after it.

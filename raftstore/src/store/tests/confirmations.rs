@@ -1,7 +1,7 @@
 //! Which replicas confirm a leader. `tests/it/stepped/reads.rs` has the races.
 
 use super::*;
-use crate::fence::Fence;
+use crate::health::fence::Fence;
 use crate::transport::confirmation::{self, Question, Verdict};
 
 fn vote(term: u64) -> Vote {

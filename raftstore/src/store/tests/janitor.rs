@@ -15,12 +15,12 @@ use neokv_engine::Durability;
 use tokio::sync::Semaphore;
 
 use super::unwatched;
+use crate::base::error::StoreError;
 use crate::config::Config;
-use crate::error::StoreError;
 use crate::operation::Dispatch;
-use crate::records;
 use crate::region::Region;
 use crate::region::compact::DirtyRows;
+use crate::state::records;
 use crate::store::{Inner, Store, janitor};
 use crate::testing::{self, Nothing};
 use crate::transport::local::LocalTransport;

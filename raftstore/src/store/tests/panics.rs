@@ -10,9 +10,9 @@ use neokv_engine::Durability;
 
 use super::unwatched;
 use crate::apply::{AdminOutcome, Change, OperationContext, Operations};
-use crate::error::{Action, ProposeError, ReadError};
+use crate::base::error::{Action, ProposeError, ReadError};
+use crate::base::metrics;
 use crate::machine::ApplyError;
-use crate::metrics;
 use crate::operation::Dispatch;
 use crate::region::compact::DirtyRows;
 use crate::store::{SHUT_DOWN, Store};

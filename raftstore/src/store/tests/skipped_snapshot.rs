@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::types::log_id_out;
+use crate::state::types::log_id_out;
 
 const LEADER: Vote = Vote { leader_id: LeaderId { term: 3, voted_for: 2 }, committed: true };
 

@@ -10,11 +10,11 @@ use neokv_encoding::region::{Descriptor, Replica, ReplicaState};
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Durability, Engine};
 
+use crate::base::error::{Action, StoreError};
 use crate::config::Config;
-use crate::error::{Action, StoreError};
-use crate::records;
-use crate::shape;
 use crate::snapshot::INSTALL;
+use crate::state::records;
+use crate::state::shape;
 use crate::store::Store;
 use crate::testing::{self, Nothing};
 use crate::transport::NoPeers;

@@ -30,10 +30,10 @@ use super::secret::Credentials;
 use super::settings::{GrpcSettings, TlsFiles};
 use super::socket::{Socket, Sockets};
 use super::tls::{self, GrpcError};
-use crate::backoff::Backoff;
-use crate::fence::Witnessed;
-use crate::metrics;
-use crate::random::SplitMix64;
+use crate::base::backoff::Backoff;
+use crate::base::metrics;
+use crate::base::random::SplitMix64;
+use crate::health::fence::Witnessed;
 use crate::transport::{Connected, Message, Transport, TransportError};
 
 /// A [`Transport`] over gRPC. Clones share it.

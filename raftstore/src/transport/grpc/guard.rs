@@ -43,7 +43,7 @@ where
         let admission = match admitted.transpose() {
             Ok(admission) => admission,
             Err(status) => {
-                crate::metrics::TRANSPORT_REFUSED.add(1);
+                crate::base::metrics::TRANSPORT_REFUSED.add(1);
                 return Either::Right(ready(Ok(status.into_http())));
             }
         };

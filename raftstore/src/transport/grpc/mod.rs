@@ -29,9 +29,9 @@
 //! The client says which version it speaks, its cluster, its store and which store it means to
 //! reach. The server refuses what does not fit, with a sentence that callers get as
 //! [`TransportError::Refused`](super::TransportError::Refused). So the sending store is known once
-//! for all messages of a stream. Both ends also show their lineage ([`crate::fence`]). A caller
-//! without the [`ClusterSecret`], or whose first message has more than 8 KiB, is refused before any
-//! of this is read.
+//! for all messages of a stream. Both ends also show their lineage ([`crate::health::fence`]). A
+//! caller without the [`ClusterSecret`], or whose first message has more than 8 KiB, is refused
+//! before any of this is read.
 //!
 //! # When a store is not there
 //!

@@ -24,7 +24,7 @@ use super::lane::Lane;
 use super::pieces::Outgoing;
 use super::proto::{Call, Welcome};
 use super::settings::GrpcSettings;
-use crate::metrics;
+use crate::base::metrics;
 use crate::transport::{Connected, TransportError};
 
 /// The outcome of a call.

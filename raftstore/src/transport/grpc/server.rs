@@ -28,9 +28,9 @@ use super::settings::{GrpcSettings, TlsFiles};
 use super::socket::{Socket, Sockets};
 use super::tls::{self, GrpcError};
 use super::tools;
-use crate::fence::Rejection;
+use crate::base::metrics;
+use crate::health::fence::Rejection;
 use crate::inspection::{Inspection, WithInspection};
-use crate::metrics;
 use crate::transport::Endpoint;
 
 /// Serves an [`Endpoint`] over gRPC. It keeps the endpoint until it is stopped. Dropping it begins

@@ -22,8 +22,8 @@ use super::pieces::Reassembly;
 use super::proto::{Answer, Call, Request, Response, Welcome, request, response};
 use super::secret::Admission;
 use super::settings::GrpcSettings;
-use crate::fence::Witnessed;
-use crate::metrics;
+use crate::base::metrics;
+use crate::health::fence::Witnessed;
 use crate::transport::{Endpoint, MessageKind, TransportError};
 
 /// See the module.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::secret::ClusterSecret;
-use crate::fence::{Fence, Rejection, Witnessed};
+use crate::health::fence::{Fence, Rejection, Witnessed};
 
 /// Where the certificates are, as PEM. With them both ends of every connection prove that they
 /// belong to the cluster: by a certificate that the authority has signed.

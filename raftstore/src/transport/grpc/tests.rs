@@ -18,7 +18,7 @@ use neokv_encoding::raft::{Peer, PeerRole};
 use tokio::sync::Semaphore;
 
 use super::{AddressTable, GrpcServer, GrpcSettings, GrpcTransport, compare_replicas};
-use crate::random::SplitMix64;
+use crate::base::random::SplitMix64;
 use crate::transport::comparison::{Consistency, ReplicaDigest};
 use crate::transport::{Endpoint, Message, MessageKind, Transport, TransportError};
 

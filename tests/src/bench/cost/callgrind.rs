@@ -27,7 +27,7 @@ const BY_THE_CLOCK: [&str; 6] =
     ["write-behind", "compactor", "rocksdb:", "jemalloc", "disk-guard", "node"];
 
 /// The search for deleted data also runs by the clock, but on the threads of slow reads.
-const RECLAIM: &str = "neokv_engine::reclaim::*Engine>::reclaim";
+const RECLAIM: &str = "neokv_engine::*reclaim::*Engine>::reclaim";
 
 /// Functions that make no system call without valgrind, which hides the vDSO.
 const VDSO: [&str; 3] = ["clock_gettime", "gettimeofday", "getcpu"];

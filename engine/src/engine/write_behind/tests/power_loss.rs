@@ -13,11 +13,11 @@ use std::process::Command;
 use neokv_encoding::family::Family;
 use neokv_encoding::{key, level};
 
+use crate::base::options::{DamagedLog, Options};
+use crate::disk::marker;
 use crate::disk_trace::{Disk, Event, Loss, note, record, without_syncs};
 use crate::engine::{Durability, Engine};
 use crate::length::short_or_long;
-use crate::marker;
-use crate::options::{DamagedLog, Options};
 use crate::recovery;
 
 const ROUNDS: u8 = 3;
@@ -90,12 +90,12 @@ fn the_process_that_is_recorded() {
     match &*std::env::var(WORK).unwrap() {
         "rounds" => (1..=ROUNDS).for_each(|round| work(&engine, round, Durability::Synced)),
         "padded" => {
-            crate::identity::raise_format_level(&engine, level::PADDED_WAL).unwrap();
+            crate::engine::identity::raise_format_level(&engine, level::PADDED_WAL).unwrap();
             (0..SYNCS_UNTIL_PADDED).for_each(|_| engine.sync().unwrap());
             (1..=ROUNDS).for_each(|round| work(&engine, round, Durability::Synced));
         }
         "partitioned" => {
-            crate::identity::raise_format_level(&engine, level::PARTITIONED_FILES).unwrap();
+            crate::engine::identity::raise_format_level(&engine, level::PARTITIONED_FILES).unwrap();
             for round in 1..=2 {
                 // This holds until the files change.
                 engine.update_compaction_debt();

@@ -1,4 +1,5 @@
-//! The proposer's part in [flow control](crate::flow): waiting for credit, and shedding load.
+//! The proposer's part in [flow control](crate::health::flow): waiting for credit, and shedding
+//! load.
 
 use std::time::Duration;
 
@@ -6,10 +7,10 @@ use neokv_engine::simulation::{self, Place};
 use tokio::time::Instant;
 
 use super::{Proposer, SubmissionOf, refuse};
-use crate::error::ProposeError;
-use crate::flow::{Credit, Limit};
+use crate::base::error::ProposeError;
+use crate::group::propose::queue::Queue;
+use crate::health::flow::{Credit, Limit};
 use crate::machine::StateMachine;
-use crate::propose::queue::Queue;
 
 impl<M: StateMachine> Proposer<M> {
     /// The rate at which the Region's writes are admitted, if there is a limit.

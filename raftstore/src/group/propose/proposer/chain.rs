@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::evaluator::Projection;
+use crate::machine::evaluator::Projection;
 
 /// The term, the version of the epoch and the era of the clock. A chain ends with each of them.
 pub(super) type Tenure = (u64, u64, u64);

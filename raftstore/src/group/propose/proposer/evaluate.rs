@@ -1,4 +1,4 @@
-//! The proposer's part in an evaluated entry: see [`crate::evaluator`].
+//! The proposer's part in an evaluated entry: see [`crate::machine::evaluator`].
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -15,18 +15,18 @@ use super::chain::{Chain, End, Link, Predecessor};
 use super::responder::Evaluated;
 use super::stamps::Stamps;
 use super::{DraftOf, InFlightOf, Offer, Proposer};
-use crate::attachments::Attachments;
-use crate::blocking::blocking;
-use crate::error::ProposeError;
-use crate::evaluator::{Evaluation, EvaluationContext, Evaluator, Projection};
+use crate::base::blocking::blocking;
+use crate::base::error::ProposeError;
+use crate::base::metrics;
 use crate::group::Raft;
+use crate::group::propose::queue::Draft;
+use crate::group::propose::round::Round;
+use crate::group::read::ReadRounds;
 use crate::log::GroupLog;
+use crate::machine::attachments::Attachments;
+use crate::machine::evaluator::{Evaluation, EvaluationContext, Evaluator, Projection};
 use crate::machine::{Outcome, StateMachine};
-use crate::metrics;
-use crate::propose::queue::Draft;
-use crate::propose::round::Round;
-use crate::published::EvaluatedEntry;
-use crate::read::ReadRounds;
+use crate::state::published::EvaluatedEntry;
 
 /// How often the log is checked while it holds an entry that the proposer did not make.
 const POLL: Duration = Duration::from_millis(1);

@@ -3,9 +3,9 @@
 use tokio::time::Instant;
 
 use super::{Proposer, SubmissionOf, refuse};
-use crate::error::ProposeError;
+use crate::base::error::ProposeError;
+use crate::health::monitor::Ineligible;
 use crate::machine::StateMachine;
-use crate::monitor::Ineligible;
 
 impl<M: StateMachine> Proposer<M> {
     /// The disk is full (`true`) or writable again. While it is full, those who wait are refused

@@ -9,11 +9,11 @@ use openraft::errors::{ClientWriteError, ForwardReason};
 use tokio::sync::oneshot;
 
 use super::{InFlightOf, LEASE_RETRY, Proposer};
-use crate::error::ProposeError;
+use crate::base::error::ProposeError;
 use crate::group::Raft;
+use crate::group::propose::in_flight::InFlight;
 use crate::machine::{Outcome, StateMachine};
-use crate::propose::in_flight::InFlight;
-use crate::types::{Completion, WriteResult};
+use crate::state::types::{Completion, WriteResult};
 
 /// What it takes to offer an entry to Raft again.
 pub(super) struct Offer {

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use neokv_encoding::hlc;
 
 use super::Proposer;
+use crate::base::random::SplitMix64;
 use crate::machine::{Stamp, StateMachine};
-use crate::random::SplitMix64;
 
 /// The stamps of one proposer: strictly growing clock values, and seeds.
 pub(super) struct Stamps {

@@ -9,9 +9,9 @@ use neokv_engine::read_pool::ReadPool;
 use neokv_engine::{Engine, KeyRange};
 
 use super::*;
-use crate::flow::{Cause, Limit};
+use crate::health::flow::{Cause, Limit};
 use crate::machine::{ApplyContext, Stamp};
-use crate::published::StartPoint;
+use crate::state::published::StartPoint;
 use crate::testing::{self, NoRoutes};
 
 /// Whose commands are their weights.

@@ -66,23 +66,27 @@ impl<C, R> Submission<C, R> {
 
 impl<C, R> Queue<C, R> {
     /// Whether more waits than the next entry may take with this credit.
-    pub(in crate::propose) fn is_contended(&self, credit: usize, limits: &EntryLimits) -> bool {
+    pub(in crate::group::propose) fn is_contended(
+        &self,
+        credit: usize,
+        limits: &EntryLimits,
+    ) -> bool {
         self.bytes > credit.min(limits.entry_bytes) || self.commands > limits.entry_commands
     }
 
     /// Whether only other tenants are waiting. They must not keep this one from competing.
-    pub(in crate::propose) fn is_newcomer(&self, new: &Submission<C, R>) -> bool {
+    pub(in crate::group::propose) fn is_newcomer(&self, new: &Submission<C, R>) -> bool {
         let mut others = self.waiting.iter().filter_map(Submission::tenant).peekable();
         new.tenant().is_some_and(|own| others.peek().is_some() && others.all(|it| it != own))
     }
 
     /// The credit that the next submission needs.
-    pub(in crate::propose) fn next_cost(&self, limits: &EntryLimits) -> usize {
+    pub(in crate::group::propose) fn next_cost(&self, limits: &EntryLimits) -> usize {
         self.waiting.front().map_or(0, |next| next.cost(limits))
     }
 
     /// Takes out the submissions that have competed for `patience`, and have only `reserve` left.
-    pub(in crate::propose) fn shed(
+    pub(in crate::group::propose) fn shed(
         &mut self,
         now: Instant,
         patience: Duration,
@@ -95,7 +99,7 @@ impl<C, R> Queue<C, R> {
     }
 
     /// Brings the submissions into the fair order. Equal ones keep the order of their arrival.
-    pub(in crate::propose) fn sort(&mut self, now: Instant, limits: &EntryLimits) {
+    pub(in crate::group::propose) fn sort(&mut self, now: Instant, limits: &EntryLimits) {
         let waiting = self.waiting.make_contiguous();
         let mut connections = BTreeMap::new();
         for tenant in waiting.iter().filter_map(Submission::tenant) {

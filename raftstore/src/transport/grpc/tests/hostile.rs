@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
 use super::{Answering, client, serve, settings, until_reached, vote};
-use crate::random::SplitMix64;
+use crate::base::random::SplitMix64;
 use crate::transport::grpc::frame;
 use crate::transport::grpc::proto::stores_client::StoresClient;
 use crate::transport::grpc::proto::{
