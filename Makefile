@@ -48,6 +48,7 @@ SKIP := $$(dev/scripts/skipped-tests)
 .NOTPARALLEL:
 
 .PHONY: help setup client rocksdb build run cluster install dist test test-system test-one test-long test-package \
+	test-toolkit \
 	lint fix record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
 	bench-sustained bench-search test-deploy \
 	migration simulate seeded-bugs book screenshot ci lab-tool lab-build lab labs grade simulate-lab test-labs
@@ -148,7 +149,7 @@ test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
 test-long: setup build previous-release ## Run the suite at full length in the release profile, then the long fault runs
 	@dev/scripts/setup long
 	NEOKV_TEST_LONG=1 $(RUN_TESTS) --release --no-fail-fast -- $(SKIP)
-	$(MAKE) book test-package test-labs oracle crash histories simulate seeded-bugs chaos fuzz test-deploy ARGS=
+	$(MAKE) book test-package test-toolkit test-labs oracle crash histories simulate seeded-bugs chaos fuzz test-deploy ARGS=
 
 DEPLOY := python3 -B dev/deploy/run.py "$(CARGO_TARGET_DIR)/deploy" $(ARGS)
 
@@ -165,6 +166,11 @@ test-package: ## Check that every crate builds from its .crate file alone
 	@dev/scripts/setup build
 	@dev/scripts/target-dir prepare debug
 	$(CARGO) package $(WORKSPACE) $(UNPUBLISHED:%=--exclude %) --allow-dirty
+
+test-toolkit: ## Build and run five examples outside the workspace, from the last commit's git URL
+	@dev/scripts/setup build
+	@dev/scripts/target-dir prepare debug
+	@dev/scripts/test-toolkit
 
 lint: ## Check formatting, lints, documentation, shell scripts and the web console
 	@dev/scripts/setup lint

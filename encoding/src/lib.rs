@@ -1,11 +1,11 @@
-//! Every byte that NeoKV stores, and what it means.
+#![doc = include_str!("../README.md")]
 //!
-//! A store is a set of formats before it is a program: what is on the disk outlives every release
-//! that wrote it. This crate holds all formats at rest, and nothing else. It does no IO, starts no
-//! thread, and knows neither RocksDB nor the network; so it can be read first, tested alone, and
-//! used on the directory of a dead node.
+//! # NeoKV's formats
 //!
-//! # Follow one HSET
+//! What is on the disk outlives every release that wrote it. This crate knows neither RocksDB nor
+//! the network, so it can be read first, tested alone, and used on the directory of a dead node.
+//!
+//! ## Follow one HSET
 //!
 //! `HSET user:{42} name Ada` ends as two records, both in the slot of the tag `42`:
 //!
@@ -32,7 +32,7 @@
 //! # assert_eq!(explain::guess(&key)[0].what, "metadata key");
 //! ```
 //!
-//! # The map
+//! ## The map
 //!
 //! Each module uses only those above it; a test of the workspace holds that.
 //!
@@ -74,7 +74,7 @@
 //! | [`format1`] | what the migration from format 1 reads |
 //! | [`mod@explain`] | any bytes → a tree of spans, and its printer |
 //!
-//! # Rules
+//! ## Rules
 //!
 //! * Numbers are big-endian (inside protobuf messages, protobuf's order).
 //! * A decoder accepts exactly what an encoder writes. Everything else is a [`DecodeError`], never
@@ -82,7 +82,7 @@
 //!   indexes, epochs and clocks are below 2^63, so that the next one can be computed.
 //! * On the hot path nothing is copied: [`metadata::KeyRecord`], [`key::SubkeyRef`] and
 //!   [`key::ScoreRef`] borrow, and [`raft::Entry::decode`] shares the buffer it was given.
-//! * Each layout is written once (`layout.rs`): the decoder that the server runs is what `explain`
+//! * Each layout is written once ([`layout`]): the decoder that the server runs is what `explain`
 //!   listens to.
 //! * Formats are frozen: `tests/scripts` holds the exact bytes of each, readable as documentation.
 //!   A change to one of those files is a change of the format and needs a new version byte, or a

@@ -1,7 +1,8 @@
-//! One embedded RocksDB per store: nine column families, one WAL, batches with read-your-writes,
-//! snapshots and recovery.
+#![doc = include_str!("../README.md")]
 //!
-//! This crate is the only one that names RocksDB. What the rest of NeoKV sees is an [`Engine`]:
+//! # Inside
+//!
+//! This is the only crate of NeoKV that names RocksDB.
 //!
 //! ```text
 //!        log writer thread              apply thread               any thread
@@ -28,7 +29,7 @@
 //! | how a range of slots moves to another store | [`transfer`] |
 //! | how the data of two stores are compared without sending them | [`Digest`] |
 //!
-//! # The modules
+//! ## The modules
 //!
 //! Each uses only those above it; a test of the workspace holds that.
 //!
@@ -48,28 +49,8 @@
 //! | `space` | sizes, a full disk, and giving back the space of deleted data |
 //! | [`transfer`] | moving ranges to another store, and comparing them |
 //!
-//! # Example
-//!
-//! ```
-//! use neokv_encoding::family::Family;
-//! use neokv_engine::{Durability, Engine, Options, Read};
-//!
-//! let dir = tempfile::tempdir()?;
-//! let engine = Engine::open(dir.path(), &Options::default())?;
-//! let mut batch = engine.batch();
-//! batch.put(Family::Metadata, b"key", b"value");
-//! assert_eq!(batch.get(Family::Metadata, b"key")?.as_deref(), Some(&b"value"[..]));
-//! assert!(engine.get(Family::Metadata, b"key")?.is_none(), "not written yet");
-//! engine.write(batch, Durability::Synced)?;
-//! assert!(engine.get(Family::Metadata, b"key")?.is_some());
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
-//!
-//! # What it is not
-//!
-//! It knows no Raft, no Redis command and no clock. It reads just enough of the stored formats to
-//! filter orphans: versions and Region clocks. It has two threads of its own. One brings rows into
-//! RocksDB, and the other compacts while space is short. RocksDB's do the other background work.
+//! It has two threads of its own. One brings rows into RocksDB, and the other compacts while space
+//! is short. RocksDB's do the other background work.
 
 mod base;
 mod disk;

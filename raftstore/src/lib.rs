@@ -1,11 +1,19 @@
-//! Multi-Raft over one engine: many replicated logs, one writer, one fsync.
+#![doc = include_str!("../README.md")]
 //!
-//! A [`Store`] holds this machine's replicas of any number of [`Region`]s. Each Region is a Raft
-//! group over a range of slots; what its log entries *do* is behind the trait [`StateMachine`]. The
-//! Raft algorithm itself is openraft's; none of its types leaves this crate, and none of its
-//! formats reaches a disk or a wire.
+//! # Three stores
 //!
-//! # Follow one write
+//! This is `examples/map.rs`. It also needs `serde` with `derive`, `serde_json` and `tempfile`.
+//!
+//! ```ignore
+#![doc = include_str!("../examples/map.rs")]
+//! ```
+//!
+//! # Inside
+//!
+//! The Raft algorithm is openraft's. None of its types leaves this crate, and none of its formats
+//! reaches a disk or a wire.
+//!
+//! ## Follow one write
 //!
 //! ```text
 //!  Region::propose(epoch, [SET k v, INCR n])                               module
@@ -31,7 +39,7 @@
 //! that the caller routed by, and the read itself goes through the Region, which looks at its epoch
 //! once more when the work is done.
 //!
-//! # The rules that everything rests on
+//! ## The rules that everything rests on
 //!
 //! * **One write-ahead log holds both the logs and the data.** Entries and votes are synced,
 //!   applying is not: after a crash the data is a prefix of what was applied, and the rest is
@@ -46,7 +54,7 @@
 //! * **What happened is never guessed**: a refusal means *nothing happened*, everything else is
 //!   [`ProposeError::Unknown`].
 //!
-//! # The modules, lowest first
+//! ## The modules, lowest first
 //!
 //! Each uses only those above it in this list; a test of the workspace holds that.
 //!
@@ -66,14 +74,6 @@
 //! | `region` | one replica, as its users see it |
 //! | `store` | all replicas and what they share |
 //! | `operation` | what opens a store, and what changes a Region itself |
-//!
-//! # Example
-//!
-//! `examples/counter.rs` is a whole state machine and a store of one Region in a hundred lines.
-//!
-//! # What it is not
-//!
-//! Nothing here decides *when* to split, merge or move a Region; that is for the scheduler.
 
 #[cfg(test)]
 mod testing;

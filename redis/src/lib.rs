@@ -1,5 +1,6 @@
-//! The Redis server of NeoKV: connections, transactions, scripts, pub/sub, expiry, configuration,
-//! and the programs neokv and neostore.
+#![doc = include_str!("../README.md")]
+//!
+//! # Inside
 //!
 //! ```text
 //! socket ── server ──► command::table ──► commands about the connection answer here
@@ -16,10 +17,10 @@
 //! [`error`], [`keyspace`], [`machine`], [`namespace`], [`number`] and [`stable_hash`] are those of
 //! [`neokv_commands`].
 //!
-//! To embed a server, load its options with [`config`] and open a [`node::Node`], as
-//! `examples/embedded.rs` does. The other modules are internal, and hidden from this documentation.
+//! [`config`] loads the options of a [`node::Node`]. The other modules are internal, and hidden
+//! from this documentation.
 //!
-//! # Modules
+//! ## Modules
 //!
 //! A module uses only those above it in this list:
 //!

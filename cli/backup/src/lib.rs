@@ -1,15 +1,8 @@
-//! Backups: where they are kept, and how they are made, checked, pruned and restored.
+#![doc = include_str!("../README.md")]
 //!
-//! ```text
-//! LOCATION/manifests/7-20261226T020000Z-3fa1c2d9   one for each backup, written last
-//! LOCATION/data/SHA-256                            rows; shared between backups
-//! LOCATION/journal/3fa1c2d9_AFTER_END              the changes between two IDs
-//! LOCATION/tips/3fa1c2d9                           names the newest of those
-//! LOCATION/locks/create-…, prune-…                 only while such a command runs
-//! ```
+//! # Modules
 //!
-//! This crate is internal to `neoctl`: its API is hidden, and may change in any release. It prints
-//! nothing. Each module uses only those above it:
+//! Each module uses only those above it:
 //!
 //! | module | what it is |
 //! | --- | --- |

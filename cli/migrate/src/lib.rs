@@ -1,14 +1,8 @@
-//! Moving data in from Redis or Valkey, and out again.
+#![doc = include_str!("../README.md")]
 //!
-//! ```text
-//! import   `file`, or `live` server ──► loader ──► sender ──► the Redis ports of the leaders
-//!          and then the server's writes, with `follow`, until the `cutover`; or those of an `aof`
-//! export   stored rows ──► neokv_commands::keyspace::export ──► file
-//!          or into a running server, and then the change feed, with `mirror`
-//! ```
+//! # Modules
 //!
-//! This crate is internal to `neoctl`: its API is hidden, and may change in any release. It prints
-//! nothing. Each module uses only those above it:
+//! Each module uses only those above it:
 //!
 //! | module | what it is |
 //! | --- | --- |

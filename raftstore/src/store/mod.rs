@@ -61,6 +61,34 @@ pub(crate) const SHUT_DOWN: &str = "the store has shut down";
 const RUNTIME_END: Duration = Duration::from_secs(5);
 
 /// A store: the replicas of Regions on one engine. Clones share it.
+///
+/// Each member of a cluster of three opens like this, at its first start and at later ones:
+///
+/// ```
+/// use std::path::Path;
+/// use std::sync::Arc;
+///
+/// use neokv_encoding::region::Descriptor;
+/// use neokv_engine::{Engine, Options};
+/// use neokv_raftstore::transport::local::LocalTransport;
+/// use neokv_raftstore::{Config, StateMachine, Store, StoreError};
+///
+/// async fn open<M: StateMachine>(
+///     id: u64,
+///     dir: &Path,
+///     machine: M,
+///     network: &LocalTransport,
+/// ) -> Result<Store<M>, StoreError> {
+///     let engine = Engine::open(&dir.join("data"), &Options::default())?;
+///     let config = Config::new(id, dir.join("snapshots"));
+///     let store = Store::open(engine, Arc::new(machine), config, network.for_store(id)).await?;
+///     network.join(id, &store.endpoint());
+///     if store.regions().is_empty() {
+///         store.bootstrap(Descriptor::first(&[1, 2, 3])).await?;
+///     }
+///     Ok(store)
+/// }
+/// ```
 pub struct Store<M: StateMachine>(pub(crate) Arc<Inner<M>>);
 
 impl<M: StateMachine> Clone for Store<M> {

@@ -1,4 +1,6 @@
-//! Redis's data commands on the storage engine: everything that apply runs.
+#![doc = include_str!("../README.md")]
+//!
+//! # Inside
 //!
 //! ```text
 //!                      command::table
@@ -12,10 +14,7 @@
 //!      command::{string, hash, …} ◄─────────────────────────┘
 //! ```
 //!
-//! What a log entry does is a pure function of the state and the entry. This crate has no socket,
-//! no clock and no Lua interpreter. `examples/apply.rs` runs commands without a server.
-//!
-//! # Modules
+//! ## Modules
 //!
 //! A module uses only those above it in this list:
 //!

@@ -1,16 +1,4 @@
-//! Redis scripts: Lua 5.1 in a sandbox, with the libraries that scripts expect. The crate knows no
-//! keyspace: a script's commands go to the [`Host`] that its caller supplies.
-//!
-//! ```text
-//!   EVAL body keys args ──▶ Interpreter::run ──▶ Ok(reply)   also for a script's own errors
-//!                               │      ▲     └─▶ Err(Abort)  discard writes and interpreter
-//!                    redis.call ▼      │ Reply
-//!                              Host::call
-//! ```
-//!
-//! Replies, conversions and error texts are those of Redis 7.0. `examples/incr.rs` runs a script
-//! against a small host. For FUNCTION LOAD there is [`Interpreter::load`], and for FCALL
-//! [`Interpreter::call`].
+#![doc = include_str!("../README.md")]
 //!
 //! # The modules
 //!
@@ -29,14 +17,6 @@
 //! | `library` | the first line of a function library, and `redis.register_function` |
 //! | `sandbox` | the globals that a script sees |
 //! | `interpreter` | compiling, caching and running |
-//!
-//! # What a hostile script can cost
-//!
-//! [`Limits`] bound its time and memory. Every recursion has a depth limit that fits a stack of
-//! 2 MiB. Lua's parser cannot be interrupted, so only the size of a source bounds its time.
-//!
-//! Stock Lua 5.1 hashes only 32 bytes of a string, so similar strings take quadratic time. The
-//! crate's build script makes it hash all of them, for every use of `mlua` in the program.
 
 mod convert;
 mod interpreter;

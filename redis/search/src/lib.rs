@@ -1,14 +1,8 @@
-//! Secondary indexes on any ordered key-value store: tags, numbers, text, places and vectors, with
-//! the syntax of Redis's `FT.*` commands.
+#![doc = include_str!("../README.md")]
 //!
 //! ```text
 //! Documents ──► Index::update ──► Batch ──► your store ──► Rows ──► Search::run ──► Part ──► Reply
 //! ```
-//!
-//! An index is rows in the caller's store, so it is as durable as that and may exceed memory. This
-//! crate has no socket, thread, file or clock. The caller says which keys have changed, stores each
-//! [`Batch`], and searches one state of its [`Rows`] and [`Documents`]. `examples/in_memory.rs`
-//! does that with two maps.
 //!
 //! # Modules
 //!
