@@ -48,9 +48,8 @@ SKIP := $$(dev/scripts/skipped-tests)
 .NOTPARALLEL:
 
 .PHONY: help setup client rocksdb build run cluster install dist test test-system test-one test-long test-package \
-	test-toolkit \
 	lint fix record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
-	bench-sustained bench-search test-deploy \
+	bench-sustained bench-search test-deploy test-toolkit \
 	migration simulate seeded-bugs book screenshot ci lab-tool lab-build lab labs grade simulate-lab test-labs
 
 help: ## Show this list

@@ -89,7 +89,7 @@ impl Database {
     pub fn connect(&self) -> Result<Connection, DatabaseError> {
         let (runtime, node) = self.open.as_ref().expect("it is open until it is dropped");
         let _entered = runtime.enter();
-        let stream = node.server().expect("it serves while it is open").connect()?;
+        let stream = node.server.as_ref().expect("it serves while it is open").connect()?;
         Ok(Connection { stream, decoder: Decoder::default(), input: BytesMut::new() })
     }
 }

@@ -85,7 +85,7 @@ const GRACE: Duration = Duration::from_secs(10);
 /// A node that is open, and serves after [`Node::serve`].
 pub struct Node {
     context: Arc<Context>,
-    server: Option<Server>,
+    pub(crate) server: Option<Server>,
     disk_watcher: Option<Watcher>,
     /// True ends the `tasks`.
     stop: watch::Sender<bool>,
@@ -262,11 +262,6 @@ impl Node {
         let described = Arc::downgrade(&self.context);
         let info = move || described.upgrade().map(|it| info::for_bundle(&*it)).unwrap_or_default();
         self.context.store.inspection(Some(context)).with_process(ThisProcess(info))
-    }
-
-    /// The server, while it serves.
-    pub(crate) fn server(&self) -> Option<&Server> {
-        self.server.as_ref()
     }
 
     /// Where clients come to, while it serves.

@@ -51,7 +51,7 @@ use record::{Format, record};
 pub use self::{
     guess::guess,
     limit::{MAX_DEPTH, MAX_FIELDS},
-    record::Recorder,
+    record::{Recorder, layout},
     span::{Explained, Span},
 };
 pub use crate::layout::show::utc;
@@ -84,15 +84,6 @@ const EMPTY_FIELD: &Field =
 const MESSAGE_FIELD: &Field =
     &Field::new("message", "the command payload, opaque to the Raft layer")
         .message("RedisWriteRequest");
-
-/// Explains bytes as a format of your own, which is called `what`. See [`crate::layout`].
-pub fn layout<'a, X>(
-    bytes: &'a [u8],
-    what: &'static str,
-    read: impl FnOnce(&mut Reader<'a, Recorder>) -> Result<X>,
-) -> Explained {
-    record(&Format { name: what, why: "" }, bytes, read).0
-}
 
 /// Explains a key of a family.
 pub fn key(family: Family, bytes: &[u8]) -> Explained {

@@ -17,6 +17,15 @@ pub(super) struct Format {
     pub why: &'static str,
 }
 
+/// Explains bytes as a format of your own, which is called `what`. See [`crate::layout`].
+pub fn layout<'a, X>(
+    bytes: &'a [u8],
+    what: &'static str,
+    read: impl FnOnce(&mut Reader<'a, Recorder>) -> Result<X>,
+) -> Explained {
+    record(&Format { name: what, why: "" }, bytes, read).0
+}
+
 /// The [`Trace`] that notes every field that a reader reads, as a span.
 pub struct Recorder {
     root: Span,

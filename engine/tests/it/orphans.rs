@@ -194,7 +194,7 @@ fn old_strings_and_unreadable_rows_stay() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     set_clock(&engine, 100);
-    let garbage: [&[u8]; 3] = [b"short", &[0xff; 40], &[0; 9]];
+    let garbage: [&[u8]; 3] = [b"short", &[0xff; 31], &[0; 9]];
     put(&engine, Family::Subkey, &user("v1").v1_string(), b"phase 1");
     for key in garbage {
         put(&engine, Family::Subkey, key, b"?");

@@ -45,26 +45,7 @@ use crate::state::types::TypeConfig;
 use crate::transport::link::Sender;
 
 /// A replica of a Region. Shared by `Arc`; every method may be called from any number of tasks at
-/// once.
-///
-/// A linearizable read, on any replica:
-///
-/// ```
-/// use neokv_engine::{Family, KeyRange};
-/// use neokv_raftstore::{Region, StateMachine};
-///
-/// type Error = Box<dyn std::error::Error>;
-///
-/// async fn count_rows<M: StateMachine>(region: &Region<M>) -> Result<usize, Error> {
-///     let point = region.read_index_from_leader(region.descriptor().epoch).await?;
-///     // The engine also has the rows of other Regions, for which the permission does not hold.
-///     let own = KeyRange::of_slots(point.descriptor.slots);
-///     let count = region.read_snapshot(&point, |rows, _now_ms| {
-///         rows.range(Family::Metadata, own)?.try_fold(0, |count, row| row.map(|_| count + 1))
-///     })??;
-///     Ok(count)
-/// }
-/// ```
+/// once. [`Region::read_index_from_leader`] has an example of a read.
 pub struct Region<M: StateMachine> {
     pub(crate) id: u64,
     pub(crate) peer: u64,

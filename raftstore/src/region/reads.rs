@@ -86,6 +86,23 @@ impl<M: StateMachine> Region<M> {
     /// would on the leader. On the leader this is [`read_index`](Self::read_index). Concurrent
     /// calls share rounds.
     ///
+    /// ```
+    /// use neokv_engine::{Family, KeyRange};
+    /// use neokv_raftstore::{Region, StateMachine};
+    ///
+    /// type Error = Box<dyn std::error::Error>;
+    ///
+    /// async fn count_rows<M: StateMachine>(region: &Region<M>) -> Result<usize, Error> {
+    ///     let point = region.read_index_from_leader(region.descriptor().epoch).await?;
+    ///     // The engine also has the rows of other Regions, for which the permission does not hold.
+    ///     let own = KeyRange::of_slots(point.descriptor.slots);
+    ///     let count = region.read_snapshot(&point, |rows, _now_ms| {
+    ///         rows.range(Family::Metadata, own)?.try_fold(0, |count, row| row.map(|_| count + 1))
+    ///     })??;
+    ///     Ok(count)
+    /// }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`ReadError`]; all of them are harmless to retry. [`ReadError::NotReady`] if the leader is
