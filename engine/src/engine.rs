@@ -363,6 +363,12 @@ impl Engine {
     /// The batch may or may not have been written. [`EngineError::action`] says whether to go on.
     pub fn write_log(&self, batch: LogBatch, durability: Durability) -> Result<()> {
         refuse_reserved(batch.has_reserved_key)?;
+        let mut tracked = TrackedWrites::new(&self.0.rows);
+        for (family, key, _) in &batch.changed.rows {
+            if self.0.rows.observers.tracks(*family, key) {
+                tracked.add(key);
+            }
+        }
         self.write_past(batch.raw, &batch.changed, Vec::new(), durability)
     }
 

@@ -49,6 +49,9 @@ pub trait Observer: Any + Send + Sync {
     /// A write is about to become visible. This must call `publish` once: every snapshot that is
     /// taken after that has the write. All other writes wait, so it must be quick, and must not use
     /// the engine.
+    ///
+    /// A write that goes straight to RocksDB may still fail, as on a full disk. The next write then
+    /// has the same number.
     fn writing(&self, _write: &Write<'_>, publish: &mut dyn FnMut()) {
         publish();
     }

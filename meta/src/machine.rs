@@ -69,10 +69,6 @@ impl StateMachine for MetaMachine {
         write.encoded_len()
     }
 
-    fn alone(&self, _: &Write) -> bool {
-        false
-    }
-
     fn encode(&self, stamp: Stamp, writes: &[Write]) -> Bytes {
         WriteRequest { hlc: stamp.hlc, writes: writes.to_vec() }.encode_to_vec().into()
     }

@@ -116,7 +116,7 @@ async fn main() -> Result<(), Error> {
     let region = leader(&stores, "earth").await;
     let plan = SplitPlan { slot: 8192, child: 2, child_peers: vec![4, 5, 6] };
     region.split(region.descriptor().epoch, plan).await?;
-    for (key, value) in [("mars", "2 moons"), ("neptune", "16 moons")] {
+    for (key, value) in [("mars", "2 moons"), ("venus", "no moon")] {
         put(&stores, key, value).await?;
         let region = leader(&stores, key).await.id();
         println!("in Region {region}, {key} has {:?}", get(&stores, key).await?);

@@ -2,7 +2,7 @@
 //!
 //! # Three stores
 //!
-//! This is `examples/map.rs`. It also needs `serde` with `derive`, `serde_json` and `tempfile`.
+//! This is `examples/map.rs`. It also needs `serde` with `derive`, and `serde_json`.
 //!
 //! ```ignore
 #![doc = include_str!("../examples/map.rs")]

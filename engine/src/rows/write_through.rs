@@ -146,7 +146,7 @@ impl RowTable {
         pending.ranges.end(at);
         let mut clean = Vec::new();
         self.shards.at_places(pending.places(), |shard, place| {
-            let Some(row) = shard.at(place.at) else { return };
+            let row = shard.at(place.at).expect("a row stays while a batch writes it");
             row.stamp(at);
             if RowTable::keeps(row.family) {
                 clean.push(place);

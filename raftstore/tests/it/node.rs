@@ -5,9 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, RegionKind, slot_bounds};
-use neokv_encoding::raft::{Entry, LogId, Peer, PeerRole};
-use neokv_encoding::region::{Descriptor, Epoch, RegionState};
-use neokv_encoding::slot::SlotRange;
+use neokv_encoding::raft::{Entry, LogId};
+use neokv_encoding::region::Descriptor;
 use neokv_engine::{Direction, Engine, KeyRange, Options, Read};
 use neokv_raftstore::transport::{NoPeers, Transport};
 use neokv_raftstore::{Config, Done, ProposeError, Region, Store};
@@ -16,14 +15,7 @@ use crate::toy::{Command, Reply, Toy};
 
 /// Region 1 over all slots, with peer `n` on store `n` for every given store.
 pub fn region_on(stores: &[u64]) -> Descriptor {
-    let peer = |store: &u64| Peer { id: *store, store: *store, role: PeerRole::Voter };
-    Descriptor {
-        id: 1,
-        slots: SlotRange::ALL,
-        epoch: Epoch { version: 1, conf_ver: 1 },
-        peers: stores.iter().map(peer).collect(),
-        state: RegionState::Normal,
-    }
+    Descriptor::first(stores)
 }
 
 /// The engine options of a test store. Without a reserve it has no ballast, so a disk stays full.

@@ -1,15 +1,7 @@
 //! How much a namespace may ask of a node per second: commands, bytes and run time.
 //!
 //! Each of them is a **token bucket**. It fills at the rate of the quota until it holds what one
-//! second brings, and each command takes out what it costs. Only the instant at which the bucket is
-//! full again is kept, which is one number for all threads:
-//!
-//! ```text
-//! 1000 commands per second            now
-//!   left: all of a second's  ────┬─────┼──────────▶  full_at <= now: full, 1000 are left
-//!   left: some                   │     ├──●───────▶  full_at = now + 0.3 s: 700 are left
-//!   left: nothing, retry later   │     ├────────●──  full_at > now + 1 s: wait for the difference
-//! ```
+//! second brings, and each command takes out what it costs.
 //!
 //! A command may begin while anything is left. What it takes beyond that, such as a reply larger
 //! than was left, is a debt that later commands wait for. So the rate holds in the long run without

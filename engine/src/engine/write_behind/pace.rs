@@ -47,7 +47,11 @@ impl Pace<'_> {
         if self.moved < STEP {
             return;
         }
-        self.bucket.take(0, self.rate(), std::mem::take(&mut self.moved));
+        let moved = std::mem::take(&mut self.moved);
+        // What is moved in a hurry leaves no debt to sleep off later.
+        if !self.is_urgent() {
+            self.bucket.take(0, self.rate(), moved);
+        }
         while self.is_early() && !self.is_urgent() {
             thread::sleep(POLL_INTERVAL);
         }

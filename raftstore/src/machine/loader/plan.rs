@@ -23,6 +23,9 @@ const MAX_BATCH: usize = 256;
 /// each takes dozens of filters, and the thread's other clients wait meanwhile.
 const MAX_TRIED: usize = 16;
 
+/// Maximum commands of a request that run on its own thread to see whether they need a load.
+const MAX_TRIALS: usize = 256;
+
 /// Takes the processor time of a run out of a tenant's quota.
 pub type Charge = Arc<dyn Fn(Duration) + Send + Sync>;
 
@@ -56,6 +59,7 @@ pub struct Plan<'a> {
     /// Whether a load would wait so long that a command should first be tried in memory.
     pub tries_memory: bool,
     tried: usize,
+    trials: usize,
     records: Vec<Record>,
     checks: Vec<Check>,
     /// Of the commands whose records are in memory.
@@ -69,8 +73,18 @@ impl<'a> Plan<'a> {
 
     /// An empty plan.
     pub fn new(engine: &'a Engine, now_ms: u64, level: u32) -> Plan<'a> {
-        let (tries_memory, tried, records, checks, runs, commands) = Default::default();
-        Plan { engine, now_ms, level, tries_memory, tried, records, checks, runs, commands }
+        Plan {
+            engine,
+            now_ms,
+            level,
+            tries_memory: false,
+            tried: 0,
+            trials: 0,
+            records: Vec::new(),
+            checks: Vec::new(),
+            runs: Vec::new(),
+            commands: 0,
+        }
     }
 
     /// Whether it ignores further commands.
@@ -88,6 +102,12 @@ impl<'a> Plan<'a> {
             self.tries_memory = self.tried <= MAX_TRIED;
         }
         self.tries_memory
+    }
+
+    /// Counts a command that is about to run on this thread. False if too many have.
+    pub fn may_run_trial(&mut self) -> bool {
+        self.trials += 1;
+        self.trials <= MAX_TRIALS
     }
 
     /// Adds a command that needs no load.

@@ -228,6 +228,11 @@ mod tests {
         assert!(earlier.may_be_locked(7));
         assert!(!engine.snapshot().may_be_locked(7) && locks.is_empty());
 
+        engine.put(Family::Expire, lock_key(b"\0\x09a"), b"").unwrap();
+        assert!(engine.may_be_locked(9));
+        engine.delete(Family::Expire, lock_key(b"\0\x09a")).unwrap();
+        assert!(read_listed(&engine, &lock_key(b"\0\x09a")).unwrap().is_none());
+
         // An abandoned write may stay listed until it is looked at.
         engine.batch().put(Family::Expire, lock_key(b"\0\x07c"), b"");
         assert!(read_listed(&engine, &lock_key(b"\0\x07c")).unwrap().is_none());

@@ -33,10 +33,6 @@ impl StateMachine for Weights {
         *weight
     }
 
-    fn alone(&self, _: &usize) -> bool {
-        false
-    }
-
     fn encode(&self, _: Stamp, _: &[usize]) -> Bytes {
         Bytes::new()
     }

@@ -67,7 +67,7 @@ pub fn add_call(plan: &mut Plan<'_>, call: CallRef<'_>, budget: ReadBudget) {
     }
     let call = Call::new(plan, call);
     let records = call.records();
-    if plan.should_try(&records) && call.read(plan.engine, AHEAD, Tier::Memory) {
+    if plan.should_try(&records) && call.is_in_memory(plan, &records) {
         plan.add_hit();
     } else {
         call.add(plan, records, move |call, engine| _ = call.read(engine, budget, Tier::Disk));
@@ -137,13 +137,23 @@ impl Call {
         run: impl FnOnce(Call, &Engine) + Send + 'static,
     ) {
         plan.add(records, move |engine, records| {
-            let suffice = records.iter().all(|row| self.suffices(engine, row) == Some(true));
-            (!suffice).then(|| Run {
+            (!self.needs_only(engine, records)).then(|| Run {
                 key: hash(self.namespace, keys(self.command.keys, &self.args).take(1)),
                 command: hash(self.namespace, self.args.iter()),
                 load: Load::last(move |engine| run(self, engine)),
             })
         });
+    }
+
+    /// Whether this thread finds all its rows, in a short time.
+    fn is_in_memory(&self, plan: &mut Plan<'_>, records: &RowKeys) -> bool {
+        self.needs_only(plan.engine, records)
+            || plan.may_run_trial() && self.read(plan.engine, AHEAD, Tier::Memory)
+    }
+
+    /// Whether its records are in memory, and it needs nothing else.
+    fn needs_only(&self, engine: &Engine, records: &RowKeys) -> bool {
+        records.iter().all(|row| self.suffices(engine, row) == Some(true))
     }
 
     /// Whether all that the command reads of a key is in memory, judging by its record.

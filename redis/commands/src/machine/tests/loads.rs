@@ -212,6 +212,7 @@ fn a_bulk_load_leaves_its_look_ups_to_the_pool() {
         }
     });
     assert_eq!(tried(&bench, (0..200).map(|at| format!("HSET hash f{at} cached"))), 200);
+    assert_eq!(tried(&bench, (0..300).map(|_| "HSET hash f1 cached".into())), 256);
     assert_eq!(tried(&bench, (0..200).map(|at| format!("SET new{at} value"))), 16);
     reopen(&mut bench);
     assert_eq!(tried(&bench, (0..200).map(|at| format!("INCR s{at}"))), 1, "it waits anyway");
