@@ -180,6 +180,11 @@ impl<'a> Batch<'a> {
         self.ranges.push(RangeDelete { family, range, writes: self.pending.writes() });
     }
 
+    /// Whether it deletes a range, which its reads do not see.
+    pub fn has_range_deletes(&self) -> bool {
+        !self.ranges.is_empty()
+    }
+
     /// Lets the store delete a range that this batch makes meaningless, once the batch is in
     /// RocksDB. Unlike [`Batch::delete_range`] it holds up no write, but reads may go on seeing any
     /// of the rows, and it may never happen. Nothing may write to the range again before a range

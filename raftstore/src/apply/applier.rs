@@ -119,7 +119,7 @@ impl<M: StateMachine> Applier<M> {
         let (mut entry_bytes, mut bytes) = (0, 0);
         for entry in entries.iter().take_while(|entry| change_of(entry).is_none()) {
             let is_first = answers.is_empty();
-            if !is_first && (cx.sealed || bytes >= *apply_bytes) {
+            if !is_first && (cx.is_sealed() || bytes >= *apply_bytes) {
                 break;
             }
             cx.fresh = is_first;

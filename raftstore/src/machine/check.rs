@@ -21,6 +21,9 @@ const START_MS: u64 = 1_700_000_000_000;
 /// The most commands that share an entry.
 const MAX_COMMANDS: usize = 3;
 
+/// The most entries that share a batch on the follower.
+const MAX_ENTRIES: usize = 7;
+
 /// What [`check_machine`] has found.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -45,12 +48,14 @@ type Rows = BTreeMap<(Family, Vec<u8>), Vec<u8>>;
 /// Runs commands on several replicas, each with a new machine and a temporary engine, and checks:
 ///
 /// * **Encoding.** `decode` gives back what `encode` has got.
-/// * **Determinism.** Two replicas give the same replies, and have the same rows.
+/// * **Determinism.** Two replicas give the same replies, and have the same rows, although
+///   only one of them applies several entries in a batch.
 /// * **Snapshots.** So does one that joins half-way, and gets only the rows in `ranges`.
 /// * **Splits.** A Region writes only within its `ranges`, and these overlap no neighbour's.
 ///
 /// It finds only what the commands reach. So pass every kind, on keys in many slots, and let later
-/// ones read what earlier ones have written. It blocks for a fraction of a second.
+/// ones read what earlier ones have written. It blocks for a fraction of a second. It does
+/// not judge replies, and misses a look at the wall clock that changes no result.
 ///
 /// ```ignore
 /// #[test]
@@ -79,9 +84,10 @@ where
     // A machine that reads the wall clock must see another time.
     std::thread::sleep(Duration::from_millis(2));
     let mut follower = Replica::new(new_machine(), SlotRange::ALL, &Rows::new())?;
+    follower.entries_per_batch = MAX_ENTRIES;
     let first_later = replies.len();
     replies.extend(later_replies);
-    let advice = "apply must use no clock, random number or order of a HashMap";
+    let advice = "apply must use no clock, random number, order of a HashMap or `committed` memory";
     compare(&replies, &follower.apply(&entries)?, "two replicas", advice)?;
     compare(&leader.state()?, &follower.state()?, "two replicas", advice)?;
 
@@ -138,6 +144,7 @@ struct Replica<M> {
     machine: M,
     descriptor: Arc<Descriptor>,
     clock: u64,
+    entries_per_batch: usize,
     // Dropped in this order.
     engine: Engine,
     _dir: TempDir,
@@ -153,23 +160,34 @@ impl<M: StateMachine> Replica<M> {
         engine.write_log(batch, Durability::Buffered)?;
         let descriptor = Arc::new(Descriptor { slots, ..Descriptor::first(&[1]) });
         machine.loaded(&engine, &descriptor)?;
-        Ok(Replica { machine, descriptor, clock: 0, engine, _dir: dir })
+        Ok(Replica { machine, descriptor, clock: 0, entries_per_batch: 1, engine, _dir: dir })
     }
 
     fn apply(&mut self, entries: &[Bytes]) -> Result<Vec<Outcome<M::Reply>>> {
         let mut replies = Vec::new();
-        for entry in entries {
+        let mut applied = 0;
+        while applied < entries.len() {
             let descriptor = Arc::clone(&self.descriptor);
             let mut cx = ApplyContext::new(self.engine.batch(), descriptor, self.clock);
-            let outcomes = self.machine.apply(&mut cx, entry)?;
-            let commands = self.machine.decode(entry)?.len();
-            ensure((1..=commands).contains(&outcomes.len()), || {
-                format!("`apply` returns {} outcomes for {commands} commands", outcomes.len())
-            })?;
+            for entry in entries.iter().skip(applied).take(self.entries_per_batch) {
+                let outcomes = match self.machine.apply(&mut cx, entry) {
+                    Err(ApplyError::NeedsFreshBatch) if !cx.fresh => break,
+                    outcomes => outcomes?,
+                };
+                let commands = self.machine.decode(entry)?.len();
+                ensure((1..=commands).contains(&outcomes.len()), || {
+                    format!("`apply` returns {} outcomes for {commands} commands", outcomes.len())
+                })?;
+                replies.extend(outcomes);
+                applied += 1;
+                cx.fresh = false;
+                if cx.is_sealed() {
+                    break;
+                }
+            }
             self.engine.write_behind(vec![cx.batch])?;
             self.machine.committed(self.descriptor.id, cx.pending);
             self.clock = cx.clock;
-            replies.extend(outcomes);
         }
         Ok(replies)
     }
@@ -271,6 +289,10 @@ mod tests {
                 };
                 cx.batch.put(Family::Metadata, [group, 0], [count]);
                 outcomes.push(Outcome::Reply(count));
+                // A follower would go on counting, if the next entry shared this batch.
+                if count == 2 {
+                    cx.batch.delete_range(Family::Metadata, [group, 0], [group, 1]);
+                }
             }
             Ok(outcomes)
         }
@@ -284,7 +306,7 @@ mod tests {
     #[test]
     fn each_broken_law_is_named() {
         let check = |fault| {
-            let commands = (0..64).chain(0..64).collect();
+            let commands = (0..64).chain((0..64).flat_map(|group| [group; 4])).collect();
             check_machine(|| Counts(fault, AtomicU8::new(0)), commands)
         };
         check(Fault::None).unwrap();

@@ -44,7 +44,9 @@ pub enum Outcome<R> {
     Reply(R),
     /// The Region no longer owns its slots, so it had no effect. The caller routes it again.
     Misrouted,
-    /// It has turned out to need a slot of another Region, and so has had no effect.
+    /// It has turned out to need a slot of another Region, and so has had no effect. This is for a
+    /// slot that the caller has not routed by, so a retry would not help. A `{tag}` in their names
+    /// keeps keys in one slot.
     Needs {
         /// That slot.
         slot: u16,
@@ -128,6 +130,8 @@ pub trait StateMachine: Send + Sync + 'static {
     type Pending: Default + Send;
 
     /// The payload of the entry that carries these commands, in order. Called on the leader only.
+    /// If `apply` needs the time or a seed, write the stamp into it too:
+    /// [`neokv_encoding::hlc::ms`] gives its milliseconds.
     fn encode(&self, stamp: Stamp, commands: &[Self::Command]) -> Bytes;
 
     /// The commands of an entry, in order: the inverse of [`encode`](Self::encode). Called on the
@@ -245,9 +249,10 @@ pub trait StateMachine: Send + Sync + 'static {
 /// Where one entry is applied. Several consecutive entries may share one batch; each sees the
 /// effects of those before.
 ///
-/// A machine that needs a batch for one entry alone (because it deletes ranges, which reads of the
-/// same batch do not see) returns [`ApplyError::NeedsFreshBatch`] before any effect unless
-/// [`is_fresh`](Self::is_fresh), and calls [`seal`](Self::seal) so that nothing comes after it.
+/// Reads of a batch do not see its range deletes, so an entry that deletes a range is the last of
+/// its batch. A machine that needs a batch for one entry alone returns
+/// [`ApplyError::NeedsFreshBatch`] before any effect unless [`is_fresh`](Self::is_fresh), and calls
+/// [`seal`](Self::seal).
 pub struct ApplyContext<'e, P = ()> {
     /// All effects. Reads of it see its own writes over the engine's state.
     pub batch: Batch<'e>,
@@ -268,7 +273,7 @@ pub struct ApplyContext<'e, P = ()> {
     /// The rows that this entry writes if it takes effect, if this replica has evaluated it.
     pub evaluated: Option<Arc<RowWrites>>,
     pub(crate) fresh: bool,
-    pub(crate) sealed: bool,
+    sealed: bool,
 }
 
 impl<'e, P: Default> ApplyContext<'e, P> {
@@ -311,6 +316,12 @@ impl<P> ApplyContext<'_, P> {
     /// No entry after this one may share the batch.
     pub fn seal(&mut self) {
         self.sealed = true;
+    }
+
+    /// Whether the next entry needs a new batch. It would not see a range delete in this one, and
+    /// replicas that cut their batches elsewhere would then differ.
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.sealed || self.batch.has_range_deletes()
     }
 }
 

@@ -120,8 +120,9 @@ impl<M: StateMachine> Store<M> {
     }
 
     /// Removes this store's replica of a Region, with its data and its log, and leaves a tombstone.
-    /// The group goes on without it: remove the peer from the membership first. After an error the
-    /// replica is stopped; try again.
+    /// A replica does so by itself once it learns that its Region has removed it, so this is only
+    /// for one that cannot. Remove the peer from the membership first. After an error the replica
+    /// is stopped; try again.
     ///
     /// # Errors
     ///

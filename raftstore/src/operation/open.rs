@@ -47,9 +47,9 @@ impl<M: StateMachine> Store<M> {
     /// # Errors
     ///
     /// [`StoreError`] when a record is damaged, there are rows that no Region owns and nothing
-    /// explains ([`StoreError::UnknownRows`]), or the engine fails. Nothing is served then. A
-    /// Region that cannot start is not an error of its store: [`Region::stopped`](crate::Region)
-    /// says why.
+    /// explains ([`StoreError::UnknownRows`]), the directory is another store's, or the engine
+    /// fails. Nothing is served then. A Region that cannot start is not an error of its store:
+    /// [`Region::stopped`](crate::Region) says why.
     pub async fn open(
         engine: Engine,
         machine: Arc<M>,
@@ -134,6 +134,7 @@ struct Recovered {
 
 /// Finishes what a crash interrupted; returns the replicas that live here. Blocks on disk.
 fn recover_records<M: StateMachine>(inner: &Inner<M>) -> Result<Recovered, StoreError> {
+    refuse_other_store(inner)?;
     refuse_unknown_rows(inner)?;
     let broken = snapshot::recover(&inner.engine, &*inner.machine, &inner.config.snapshot_dir)?;
     let all_explained = refuse_unknown_rows(inner)?;
@@ -147,6 +148,21 @@ fn recover_records<M: StateMachine>(inner: &Inner<M>) -> Result<Recovered, Store
         }
     }
     Ok(Recovered { living, broken })
+}
+
+/// Refuses the directory of another store, whose peers would answer in the place of this one's.
+fn refuse_other_store<M: StateMachine>(inner: &Inner<M>) -> Result<(), StoreError> {
+    let own = inner.config.store_id;
+    for Recorded { region, replica, descriptor } in records::all(&inner.engine)? {
+        // A lone peer is never asked by another, wherever it runs.
+        let peers = descriptor.map(|it| it.peers).filter(|peers| peers.len() > 1);
+        let peer = peers.into_iter().flatten().find(|peer| peer.id == replica.peer);
+        if let Some(peer) = peer.filter(|peer| peer.store != own) {
+            let why = format!("this directory belongs to store {}, not to store {own}", peer.store);
+            return Err(StoreError::Refused { region, why });
+        }
+    }
+    Ok(())
 }
 
 /// Refuses to go on with rows that no Region owns and no interrupted operation explains. Blocks on

@@ -52,9 +52,9 @@ fn has_log(metrics: &Metrics, peer: u64, but: u64) -> bool {
 }
 
 impl<M: StateMachine> Region<M> {
-    /// Hands leadership to another voter; returns when that one leads. Writes that come meanwhile
-    /// wait, or are refused: nothing happened to them. Tools show `reason` to whoever asks why the
-    /// leader has changed.
+    /// Hands leadership to another voter, by the id of its peer and not of its store; returns when
+    /// that one leads. Writes that come meanwhile wait, or are refused: nothing happened to them.
+    /// Tools show `reason` to whoever asks why the leader has changed.
     ///
     /// # Errors
     ///
@@ -76,10 +76,10 @@ impl<M: StateMachine> Region<M> {
         let raft = self.group()?;
         self.wake_leader().await;
         let metrics = raft.metrics().borrow_watched().clone();
-        if to == self.peer || !metrics.membership_config.voter_ids().any(|voter| voter == to) {
-            return refused(format!(
-                "peer {to} is not a voter of the Region, or is already the leader"
-            ));
+        if to == self.peer {
+            return refused(format!("peer {to} is already the leader"));
+        } else if !metrics.membership_config.voter_ids().any(|voter| voter == to) {
+            return refused(format!("peer {to} is not a voter of the Region"));
         }
         if !has_log(&metrics, to, MAX_LAG) {
             return refused(format!(

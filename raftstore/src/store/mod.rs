@@ -62,7 +62,7 @@ const RUNTIME_END: Duration = Duration::from_secs(5);
 
 /// A store: the replicas of Regions on one engine. Clones share it.
 ///
-/// Each member of a cluster of three opens like this, at its first start and at later ones:
+/// Each member of a cluster of three opens like this:
 ///
 /// ```
 /// use std::path::Path;
@@ -78,12 +78,13 @@ const RUNTIME_END: Duration = Duration::from_secs(5);
 ///     dir: &Path,
 ///     machine: M,
 ///     network: &LocalTransport,
+///     is_first_start: bool,
 /// ) -> Result<Store<M>, StoreError> {
 ///     let engine = Engine::open(&dir.join("data"), &Options::default())?;
 ///     let config = Config::new(id, dir.join("snapshots"));
 ///     let store = Store::open(engine, Arc::new(machine), config, network.for_store(id)).await?;
 ///     network.join(id, &store.endpoint());
-///     if store.regions().is_empty() {
+///     if is_first_start {
 ///         store.bootstrap(Descriptor::first(&[1, 2, 3])).await?;
 ///     }
 ///     Ok(store)

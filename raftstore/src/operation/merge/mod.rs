@@ -55,8 +55,9 @@ use crate::transport::reshape::{Request, View};
 const STEP: Duration = Duration::from_secs(1);
 
 impl<M: StateMachine> Store<M> {
-    /// Merges a Region that is led here into its left neighbour `target`. `epoch` is that of the
-    /// source's descriptor that the caller saw. It runs to its end if the future is dropped.
+    /// Merges a Region that is led here into its left neighbour `target`. Both must have their
+    /// replicas on the same stores. `epoch` is that of the source's descriptor that the caller saw.
+    /// It runs to its end if the future is dropped.
     ///
     /// # Errors
     ///

@@ -150,3 +150,15 @@ async fn rows_that_a_removal_leaves_to_an_install_are_explained_when_that_is_cut
     assert!(descriptor.is_none());
     store.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directory_of_another_store_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = testing::engine(dir.path());
+    let replica = Replica { peer: 2, ..testing::member(1) };
+    let mut batch = engine.log_batch();
+    shape::write(&mut batch, &Descriptor::first(&[1, 2, 3]), &replica);
+    engine.write_log(batch, Durability::Synced).unwrap();
+    let refused = open(dir.path(), &engine).await.unwrap_err().to_string();
+    assert!(refused.ends_with("belongs to store 2, not to store 1"), "{refused}");
+}
