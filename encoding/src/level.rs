@@ -28,6 +28,7 @@
 //! | | aliases of search indexes, FT.ALTER and FT.TAGVALS |
 //! | | partial results of aggregations |
 //! | | reads and messages among forwarded writes; an entry of an old epoch has no effect at all |
+//! | | Bloom filters |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -119,6 +120,9 @@ pub const JOINED_READS: u32 = 9;
 
 /// From this level on, no command takes effect in an entry that was made for another epoch.
 pub const WHOLE_EPOCHS: u32 = 9;
+
+/// From this level on, there are Bloom filters.
+pub const BLOOM: u32 = 9;
 
 /// What `--version` prints after a program's name.
 pub fn version() -> String {

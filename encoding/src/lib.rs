@@ -53,6 +53,7 @@
 //! | [`key`] | keys of every family, made to sort |
 //! | [`chunk`] | where the bytes of a long string are |
 //! | [`stream`] | entries, consumer groups and pending entries of a stream |
+//! | [`bloom`] | which bits an item of a Bloom filter sets, and in which row |
 //! | [`metadata`] | types, expiries, sizes: the record of a user key |
 //! | [`epoch`] | which shape of a Region a request or an entry refers to |
 //! | [`raft`] | log entries, votes, memberships |
@@ -96,6 +97,7 @@
 
 pub mod audit;
 pub mod backup;
+pub mod bloom;
 pub mod catalog;
 pub mod chunk;
 pub mod double;

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
+use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_engine::KeyRange;
 use neokv_inspect::key_list::Part;
@@ -25,6 +26,10 @@ pub struct Written {
     pub bytes: u64,
     /// The RDB version, which decides who loads the file.
     pub version: u16,
+    /// Bloom filters, in the file or left out of it.
+    pub filters: u64,
+    /// The names of the first ones.
+    pub filter_names: Vec<Bytes>,
 }
 
 /// Writes a file under a temporary name, and renames it once it is complete and synced.
@@ -65,6 +70,8 @@ pub struct Job<'a> {
     pub keeps_expired: bool,
     /// Whether only this program reads the data, so that any RDB version will do.
     pub is_internal: bool,
+    /// Whether Bloom filters are left out, so that other servers load the file.
+    pub leaves_out_filters: bool,
 }
 
 impl Job<'_> {
@@ -82,6 +89,9 @@ impl Job<'_> {
         let now_ms = |source: &Source| if self.keeps_expired { 0 } else { source.read_at_ms };
         let mut sink = Metered { sink, status: Status::new(progress), bytes: 0 };
         let mut export = Export::new(&mut sink, self.databases.clone());
+        if self.leaves_out_filters {
+            export.leave_out_filters();
+        }
         if self.is_internal {
             export.require_redis_8_8().map_err(|error| self.failed(error))?;
         } else {
@@ -97,12 +107,15 @@ impl Job<'_> {
         for source in self.libraries {
             export.add_library(source).map_err(|error| self.failed(error))?;
         }
+        let filter_names = export.filter_names().to_vec();
         let counts = export.finish().map_err(|error| self.failed(error))?;
         Ok(Written {
             keys: counts.keys,
             expired: counts.expired,
             bytes: sink.bytes,
             version: counts.version,
+            filters: counts.filters,
+            filter_names,
         })
     }
 

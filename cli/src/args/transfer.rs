@@ -200,6 +200,9 @@ pub struct Export {
     /// Namespace id; a token does not select it [default: 0]
     #[arg(long, value_name = "ID")]
     pub(crate) namespace: Option<u32>,
+    /// Leave out and list Bloom filters; with --to, the search indexes that the target refuses
+    #[arg(long, conflicts_with_all = ["cut_over", "resume_writes"])]
+    pub(crate) skip_unsupported: bool,
     /// Redis, Valkey or NeoKV to write to, as `redis://USER:PASSWORD@HOST:PORT`; rediss uses TLS
     #[arg(long, value_name = "URL", value_parser = secret_url)]
     #[arg(requires = "stage", help_heading = TO)]
@@ -227,9 +230,6 @@ pub struct Export {
     /// Delete the target's keys, functions and indexes, and copy the source from the start
     #[arg(long, conflicts_with = "cut_over", help_heading = TO)]
     pub(crate) full_copy: bool,
-    /// Leave out and list the search indexes that the target refuses; a cut-over still needs them
-    #[arg(long, conflicts_with = "cut_over", help_heading = TO)]
-    pub(crate) skip_unsupported: bool,
     /// Compare both sides, make the source refuse writes, and end the export
     #[arg(long, group = "stage", requires = "to", help_heading = TO)]
     pub(crate) cut_over: bool,
@@ -257,7 +257,7 @@ pub struct Export {
 }
 
 /// The options of an export into a server.
-const NOT_FOR_FILES: [&str; 15] = [
+const NOT_FOR_FILES: [&str; 14] = [
     "to",
     "to_password_file",
     "to_ca",
@@ -266,7 +266,6 @@ const NOT_FOR_FILES: [&str; 15] = [
     "to_key",
     "follow",
     "full_copy",
-    "skip_unsupported",
     "cut_over",
     "keep_source_writable",
     "max_pause",

@@ -36,6 +36,15 @@ pub const ROW_BUGS: &[Bug] = &[
         ]],
     },
     Bug {
+        name: "rows: an item of a Bloom filter overwrites the others in its block",
+        seeds: (200, "model"),
+        edits: &[[
+            "redis/commands/src/command/bloom/open_filter.rs",
+            "stored.unwrap_or(Block::EMPTY)",
+            "Block::EMPTY",
+        ]],
+    },
+    Bug {
         name: "rows: a filter lacks an evicted key",
         seeds: (100, "ColdCache"),
         edits: &[["engine/src/rows/shard.rs", "filters.add(row.key(), row.hash)", "()"]],

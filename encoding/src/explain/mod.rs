@@ -54,6 +54,7 @@ pub use self::{
     record::{Recorder, layout},
     span::{Explained, Span},
 };
+use crate::bloom;
 pub use crate::layout::show::utc;
 use crate::{
     backup, chunk, double,
@@ -250,6 +251,10 @@ pub fn value(family: Family, key: &[u8], value: &[u8]) -> Explained {
 const PART: Format =
     Format { name: "subkey value", why: "one field, member, element or string chunk" };
 
+const BLOOM_FILTER: Format =
+    Format { name: "Bloom filter", why: "its settings, and how full it is" };
+const BLOOM_BLOCK: Format = Format { name: "Bloom filter block", why: "a part of a sub-filter" };
+
 /// Explains a value of family `subkey` where the type of what it is part of is known.
 pub fn part_of(kind: KeyType, value: &[u8]) -> Explained {
     const FIELD_VALUE: &Field = &Field::new("field value", "the field name is stored in the key");
@@ -270,6 +275,11 @@ pub fn part_of(kind: KeyType, value: &[u8]) -> Explained {
         KeyType::Set => empty(value),
         KeyType::Stream => rest(STREAM_ROW),
         KeyType::Zset => record(&PART, value, double::read_value).0,
+        // The two kinds of row differ in length.
+        KeyType::Bloom if value.len() == bloom::BLOCK_BYTES => {
+            record(&BLOOM_BLOCK, value, bloom::Block::read).0
+        }
+        KeyType::Bloom => record(&BLOOM_FILTER, value, bloom::Filter::read).0,
         KeyType::String | KeyType::Json => {
             let mut explained = rest(CHUNK);
             if let Err(error) = chunk::decode(&chunk::subkey(0), value) {

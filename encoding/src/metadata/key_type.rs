@@ -18,6 +18,8 @@ pub enum KeyType {
     Stream,
     /// A JSON document, as compact text.
     Json,
+    /// A Bloom filter: see [`crate::bloom`].
+    Bloom,
 }
 
 /// How the value of a type is stored.
@@ -46,6 +48,7 @@ impl KeyType {
         KeyType::Zset,
         KeyType::Stream,
         KeyType::Json,
+        KeyType::Bloom,
     ];
 
     #[inline]
@@ -57,6 +60,7 @@ impl KeyType {
             KeyType::Set => (4, "set", "members", Layout::Rows),
             KeyType::Zset => (5, "zset", "members", Layout::Rows),
             KeyType::Stream => (8, "stream", "entries", Layout::Rows),
+            KeyType::Bloom => (9, "MBbloom--", "rows", Layout::Rows),
             KeyType::Json => (10, "ReJSON-RL", "bytes", Layout::Blob),
         };
         TypeInfo { tag, name, unit, layout }
@@ -69,7 +73,11 @@ impl KeyType {
 
     /// Its name in lists and options, in at most six letters.
     pub const fn short_name(self) -> &'static str {
-        if matches!(self, KeyType::Json) { "json" } else { self.name() }
+        match self {
+            KeyType::Json => "json",
+            KeyType::Bloom => "bloom",
+            _ => self.name(),
+        }
     }
 
     /// The type with this name, in any case.

@@ -1,7 +1,7 @@
 //! One value, from any of its encodings to elements.
 
 mod expiring;
-mod json;
+mod module;
 mod stream;
 pub(crate) mod unsupported;
 
@@ -30,7 +30,8 @@ pub(crate) struct Encoding {
 
 enum Container {
     String,
-    Json,
+    /// Tagged fields, as modules write them.
+    Module,
     /// A count, then each element.
     Plain,
     /// The same, with scores as text.
@@ -64,7 +65,7 @@ pub(crate) fn begin(
     input: &mut Input<impl BufRead>,
     type_byte: u8,
     version: u16,
-    reads_json: bool,
+    reads_modules: bool,
 ) -> Result<Result<Encoding, Unsupported>, Error> {
     let (kind, container) = match type_byte {
         types::STRING => (ValueType::String, Container::String),
@@ -95,9 +96,9 @@ pub(crate) fn begin(
         types::ARRAY if is_since(version, REDIS_8_8_VERSION) => {
             return unsupported::array(input).map(Err);
         }
-        types::MODULE if reads_json => match json::begin(input)? {
-            None => (ValueType::Json, Container::Json),
-            Some(other) => return Ok(Err(other)),
+        types::MODULE if reads_modules => match module::begin(input)? {
+            Ok(kind) => (kind, Container::Module),
+            Err(other) => return Ok(Err(other)),
         },
         types::MODULE => return Ok(Err(Unsupported::ModuleValue(unsupported::module(input)?))),
         types::HASH_EXPIRING_EARLY if version == VALKEY_VERSION => {
@@ -152,7 +153,8 @@ pub(crate) fn elements<E: From<Error>>(
     let kind = encoding.kind;
     match encoding.container {
         Container::String => input.string_parts(|part| visit(Element::Bytes(part))),
-        Container::Json => visit(Element::Bytes(&json::text(input)?)),
+        Container::Module if kind == ValueType::Bloom => module::bloom_rows(input, visit),
+        Container::Module => visit(Element::Bytes(&module::json_text(input)?)),
         Container::Plain | Container::TextScores => (0..input.length()?).try_for_each(|_| {
             let name = input.string_in(&mut first)?;
             visit(match (kind, &encoding.container) {

@@ -5,7 +5,7 @@ use crate::decode::{self, Encoding, unsupported};
 use crate::encode::Encoder;
 use crate::error::Error;
 use crate::format::{
-    REDIS_8_6_VERSION, REDIS_8_8_VERSION, VALKEY_VERSION, VERSION, check_version, is_since,
+    REDIS_8_6_VERSION, REDIS_8_8_VERSION, VALKEY_VERSION, VERSION, check_version, is_since, module,
     opcodes, types,
 };
 use crate::input::Input;
@@ -34,7 +34,7 @@ impl<'a> Dump<'a> {
         Dump::open_at(payload, limit, 4)
     }
 
-    /// Like [`Dump::open`], but JSON is unsupported, as for RESTORE at format level 5.
+    /// Like [`Dump::open`], but no value of a module is read, as for RESTORE at format level 5.
     pub fn parse_at_level_5(payload: &'a [u8], limit: usize) -> Result<Dump<'a>, Error> {
         Dump::open_at(payload, limit, 5)
     }
@@ -42,6 +42,12 @@ impl<'a> Dump<'a> {
     /// Whether an unchecked payload begins like the value of a module, such as JSON.
     pub fn is_module_value(payload: &[u8]) -> bool {
         payload.first() == Some(&types::MODULE)
+    }
+
+    /// Whether an unchecked payload begins like a [Bloom filter](ValueType::Bloom).
+    pub fn is_bloom_filter(payload: &[u8]) -> bool {
+        let Some((&types::MODULE, rest)) = payload.split_first() else { return false };
+        matches!(Input { source: rest, limit: 0 }.length(), Ok(module::BLOOM))
     }
 
     fn open_at(payload: &'a [u8], limit: usize, level: u32) -> Result<Dump<'a>, Error> {

@@ -50,7 +50,7 @@ impl Encoder {
             ValueType::Hash if self.has_field_expiry => types::HASH_EXPIRING_EARLY,
             ValueType::Hash => types::HASH,
             ValueType::Stream => types::STREAM_2,
-            ValueType::Json => types::MODULE,
+            ValueType::Json | ValueType::Bloom => types::MODULE,
         }
     }
 
@@ -59,6 +59,10 @@ impl Encoder {
         if self.kind == ValueType::Json {
             put_length(module::JSON | 3, out);
             out.push(module::STRING);
+        }
+        if self.kind == ValueType::Bloom {
+            put_length(module::BLOOM, out);
+            out.push(module::UNSIGNED);
         }
         if self.is_for_redis {
             put_time(REDIS_BASE_MS, out);
@@ -94,6 +98,12 @@ impl Encoder {
                 put_string(field, out);
                 put_string(value, out);
             }
+            (ValueType::Bloom, Element::Field(subkey, value)) => {
+                for string in [subkey, value] {
+                    out.push(module::STRING);
+                    put_string(string, out);
+                }
+            }
             (ValueType::Stream, Element::Entry(id, words)) => self.stream.entry(id, words, out)?,
             (ValueType::Stream, Element::Stream(info)) => self.stream.info(self.size, info, out)?,
             (ValueType::Stream, Element::Group(group)) => self.stream.group(group, out)?,
@@ -112,7 +122,7 @@ impl Encoder {
 
     /// Ends the value, if it may end here.
     pub fn end(&self, out: &mut Vec<u8>) -> Result<()> {
-        out.extend((self.kind == ValueType::Json).then_some(module::END));
+        out.extend((self.type_byte() == types::MODULE).then_some(module::END));
         match self.kind {
             ValueType::Stream if !self.stream.is_complete() => {
                 Err(Error::Invalid("a stream lacks its counters or a group"))

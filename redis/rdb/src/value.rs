@@ -19,6 +19,9 @@ pub enum ValueType {
     Stream,
     /// [`Element::Bytes`] with the text of a document, which is not checked. A reader gives one.
     Json,
+    /// [`Element::Field`]s with the rows of a Bloom filter of NeoKV, which are not checked. No
+    /// other server reads this type.
+    Bloom,
 }
 
 /// A key of a file, without its value.

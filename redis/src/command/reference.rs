@@ -24,6 +24,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("stream", "Streams"),
     ("json", "JSON"),
     ("ft", "Search"),
+    ("bf", "Bloom filters"),
     ("bitmap", "Bitmaps"),
     ("hyperloglog", "HyperLogLog"),
     ("geo", "Geospatial indexes"),

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use neokv_resp::client::Value;
+
 use super::Size;
 use super::clients::Crowd;
 use super::figures::verdict;
@@ -15,7 +17,7 @@ const SIZES: [(usize, u32, u32); 2] = [(1 << 10, 10_000, 50_000), (1 << 20, 20, 
 /// Each command with its target for the smaller documents.
 const COMMANDS: [(&str, f64); 2] = [("JSON.GET", 1.0), ("JSON.SET", 1.5)];
 
-const KVROCKS: [&str; 4] = ["--workers", "50", "--rocksdb.write_options.sync", "yes"];
+pub(super) const KVROCKS: [&str; 4] = ["--workers", "50", "--rocksdb.write_options.sync", "yes"];
 
 /// Measures all rows, NeoKV started with these further arguments, and prints each line.
 pub fn measure(neokv: &[&str], size: Size, print: impl Fn(&str)) -> io::Result<()> {
@@ -57,7 +59,8 @@ fn document(bytes: usize) -> (String, String) {
     (format!(r#"{{"items":[{}]}}"#, items.join(",")), path)
 }
 
-fn run(
+/// The rate at which 50 clients get these lines answered.
+pub(super) fn run(
     server: &Server,
     requests: u32,
     line: &dyn Fn(u32, &mut fastrand::Rng) -> String,
@@ -70,7 +73,10 @@ fn run(
         command: &|number, random, connection| {
             connection.queue(&Vec::from_iter(line(number, random).split(' ')));
         },
-        is_right: |reply| !reply.is_error() && reply.as_text().is_some_and(|it| it != "[]"),
+        is_right: |reply| {
+            matches!(reply, Value::Integer(_))
+                || !reply.is_error() && reply.as_text().is_some_and(|it| it != "[]")
+        },
     };
     crowd.run(server)
 }

@@ -25,6 +25,7 @@
 //! | `collections` | small collections, a script and BullMQ, beside Valkey and Kvrocks |
 //! | `keys` | writes over many keys, with CPU time, memory and disk, beside the same |
 //! | `json` | a path of JSON documents, beside Kvrocks |
+//! | `bloom` | Bloom filters, beside Kvrocks |
 //! | `journal` | the change journal, its feed, and the tools that follow it |
 //! | [`cluster`] | a cluster beside etcd |
 //! | [`cost`] | instructions and other counts that repeat |
@@ -33,6 +34,7 @@
 mod applications;
 pub mod arguments;
 mod backup;
+mod bloom;
 mod clients;
 pub mod cluster;
 mod collections;

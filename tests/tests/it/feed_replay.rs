@@ -49,6 +49,11 @@ const JSON: &str = r#"
     JSON.FORGET j $.e; JSON.MERGE j $ {"m":1}; JSON.MSET j $.n 7 j2 $ []; JSON.ARRAPPEND j $.a # 1#
     JSON.SET j $.n 8; COPY j j3; SET j4 v; RENAME j3 j4; JSON.CLEAR j $.a; RENAME j2 j"#;
 
+/// Only NeoKV restores its Bloom filters.
+const BLOOM: &str = "
+    BF.RESERVE bf 0.01 2; EXPIRE bf 9000; BF.ADD bf a; BF.MADD bf a b c; BF.INSERT bf2 ITEMS d
+    COPY bf bf3; SET bf4 v; RENAME bf3 bf4; RENAME bf2 bf; BF.ADD bf4 e";
+
 struct Replay {
     source: Connection,
     /// Reads the feed, and the source's keys.
@@ -218,6 +223,7 @@ fn contents(server: &mut Connection, database: &[u8], key: &[u8]) -> Value {
         "zset" => ask("ZRANGE _ 0 -1 WITHSCORES", None),
         "stream" => replicated(&ask("XINFO STREAM _ FULL COUNT 0", None)),
         "ReJSON-RL" => ask("JSON.GET _", None),
+        "MBbloom--" => ask("DUMP _", None),
         "hash" => {
             let pairs = sorted_pairs(&ask("HGETALL _", None));
             for field in items(&pairs).iter().step_by(2).take(50) {
@@ -275,6 +281,7 @@ fn the_feed_of_every_write_command_rebuilds_the_keyspace_elsewhere() {
         replay.random(oracle, &writes);
         replay.targets.truncate(1);
         replay.script(JSON);
+        replay.script(BLOOM);
         covered.extend(replay.covered);
     }
     let missing: Vec<_> = writes.difference(&covered).collect();

@@ -13,6 +13,8 @@ mod backup;
 #[cfg(test)]
 mod benchmark;
 #[cfg(test)]
+mod bloom;
+#[cfg(test)]
 mod caching;
 #[cfg(test)]
 mod catalog;

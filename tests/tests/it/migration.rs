@@ -2,6 +2,7 @@
 //! RESTORE. Redis itself decides whether two data sets are equal.
 
 mod aof;
+mod bloom;
 mod boundaries;
 mod cutover;
 mod defaults;

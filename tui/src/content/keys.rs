@@ -168,6 +168,8 @@ fn key(model: &Model, listed: &KeySummary) -> [Span<'static>; 2] {
         (Some(kind), _) if kind.is_blob() => format!("  {}", Size(size)),
         (Some(KeyType::Stream), 1) => "  1 entry".into(),
         (Some(KeyType::Stream), _) => format!("  {size} entries"),
+        (Some(KeyType::Bloom), 1) => "  1 row".into(),
+        (Some(KeyType::Bloom), _) => format!("  {size} rows"),
         (_, 1) => "  1 element".into(),
         _ => format!("  {size} elements"),
     });

@@ -127,6 +127,10 @@ fn kind(words: &[Bytes], options: &Options) -> Result<Kind, &'static str> {
     };
     Ok(match command.handler {
         _ if command.check_arity(words).is_err() => return refuse("wrong number of arguments"),
+        // The filter itself cannot be imported. With only the later items, it would deny the others.
+        Handler::Write(_) if command.group_name() == "bf" => {
+            return refuse("the Bloom filters of other servers cannot be imported");
+        }
         Handler::Write(_) if !command.is_import() => Kind::Write(command),
         Handler::WriteAlone(_) => Kind::Flush { is_all: command.is(Role::AllDatabases) },
         // PFCOUNT is replicated, because it caches its result.

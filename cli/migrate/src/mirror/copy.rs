@@ -6,6 +6,7 @@
 use std::io::{self, BufWriter, Read as _, Seek as _, Write as _};
 
 use bytes::{Bytes, BytesMut};
+use neokv_encoding::bloom::BLOCK_BYTES;
 use neokv_encoding::journal::Position;
 use neokv_rdb::{DumpBuilder, Element, Id, KeyHead, StreamInfo, ValueType};
 use neokv_resp::client::Decoder;
@@ -58,6 +59,7 @@ impl<'t, 'a> Copier<'t, 'a> {
             ValueType::Zset => self.collection("zadd", elements),
             ValueType::Hash => self.collection("hset", elements),
             ValueType::Stream => self.stream(elements),
+            ValueType::Bloom => self.bloom_filter(elements),
             kind => self.blob(kind, elements),
         }?;
         key.expire_ms.map_or(Ok(()), |ms| self.push("pexpireat", [text(ms)]))
@@ -117,6 +119,30 @@ impl<'t, 'a> Copier<'t, 'a> {
             self.push(name, words.drain(..))
         })?;
         if words.is_empty() { Ok(()) } else { self.push(name, words) }
+    }
+
+    /// The items of a filter are not known, so its rows are restored in pieces.
+    fn bloom_filter(&mut self, elements: &mut Elements) -> Result<()> {
+        let mut piece = DumpBuilder::of(ValueType::Bloom);
+        // NeoKV stores the key's name with each row.
+        let most_rows = COMMAND_BYTES.div_ceil(BLOCK_BYTES + self.key.1.len()) as u64;
+        elements.elements(|row| -> Result<()> {
+            if piece.size() >= most_rows {
+                self.restore(&mut piece)?;
+            }
+            Ok(piece.push(row)?)
+        })?;
+        self.restore(&mut piece)
+    }
+
+    /// Adds what `piece` has gathered, and empties it.
+    fn restore(&mut self, piece: &mut DumpBuilder) -> Result<()> {
+        let offset = piece.offset();
+        let mut words = vec![text(0), piece.cut()?.into()];
+        if offset > 0 {
+            words.extend(["append".into(), text(offset)]);
+        }
+        self.push("restore", words)
     }
 
     /// Only RESTORE can make a deleted entry pending. So the groups are restored in an empty

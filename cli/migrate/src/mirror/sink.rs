@@ -6,8 +6,9 @@ use bytes::Bytes;
 use neokv_encoding::journal::{Id, Position};
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_inspect::show;
+use neokv_rdb::Dump;
 
-use super::halt::{Halt, Result};
+use super::halt::{Halt, Result, failed};
 use super::nodes::{Nodes, Request};
 use super::record::{self, MARKER, Phase, Record};
 use crate::status::Status;
@@ -51,6 +52,14 @@ impl Write {
 
     pub(super) fn weight(&self) -> usize {
         self.words.iter().map(|word| WORD_BYTES + word.len()).sum()
+    }
+
+    /// Whether it writes a Bloom filter. Redis may have the command, but hashes items differently.
+    fn is_of_bloom_filter(&self) -> bool {
+        match &self.words[..] {
+            [name, _, _, payload, ..] if name == "restore" => Dump::is_bloom_filter(payload),
+            words => words.first().is_some_and(|name| name.starts_with(b"bf.")),
+        }
     }
 
     /// The write for an error, without its values.
@@ -130,6 +139,16 @@ impl<'a> Target<'a> {
 
     pub(super) fn apply(&mut self, writes: &[Write], goal: Record, idle: Idle) -> Result<()> {
         writes.iter().try_for_each(|write| self.nodes.expect_database(write.database))?;
+        if !self.nodes.is_neokv
+            && let Some(write) = writes.iter().find(|write| write.is_of_bloom_filter())
+        {
+            let key = show::quoted(&write.key);
+            let why = format!("key {key} of database {} is a Bloom filter", write.database);
+            let hint = "delete the filters from the source and add --full-copy; afterwards, add \
+                        their items to the target";
+            let what = "only NeoKV can take the Bloom filters of NeoKV";
+            return Err(failed(what, &self.nodes.place, why, hint).into());
+        }
         self.sink.apply(&mut self.nodes, writes, goal, idle)
     }
 }

@@ -8,7 +8,7 @@ use neokv_encoding::metadata::{Element, KeyType, LIST_MIDDLE, Packed};
 use neokv_encoding::rank::{Node, Root};
 use neokv_encoding::slot::hash_tag;
 use neokv_encoding::spanning::{self, RowKey};
-use neokv_encoding::{field_expiry, side, stream};
+use neokv_encoding::{bloom, field_expiry, side, stream};
 use neokv_inspect::key::Key;
 use neokv_inspect::key_dump::{KeyRow, KeyRows, KeyState, Role, RowGroup};
 
@@ -64,6 +64,8 @@ fn summary(dump: &KeyRows) -> String {
     let size = match dump.size {
         None => String::new(),
         Some(size) if kind.is_blob() => format!(" of {size} bytes in chunks"),
+        Some(1) if kind == KeyType::Bloom => " in 1 row".into(),
+        Some(size) if kind == KeyType::Bloom => format!(" in {size} rows"),
         Some(1) => " with 1 element".into(),
         Some(size) => format!(" with {size} elements"),
     };
@@ -177,6 +179,7 @@ fn meaning(group: &RowGroup, dump: &KeyRows) -> &'static str {
             Some(KeyType::Set) => "members",
             Some(KeyType::Zset) => "members and their scores, used by ZSCORE",
             Some(KeyType::Stream) => "entries, groups, consumers, pending entries and state",
+            Some(KeyType::Bloom) => "settings and blocks of bits; missing blocks read as zeros",
             Some(KeyType::String) if dump.version.is_some() => {
                 "string chunks; missing chunks read as zeros"
             }
@@ -206,7 +209,7 @@ fn list(group: &RowGroup, dump: &KeyRows) -> Table {
         (Family::Subkey, Some(KeyType::List)) => vec!["position", "element"],
         (Family::Subkey, Some(KeyType::Set)) => vec!["member"],
         (Family::Subkey, Some(KeyType::Zset)) => vec!["member", "score"],
-        (Family::Subkey, Some(KeyType::Stream)) => vec!["row", "value"],
+        (Family::Subkey, Some(KeyType::Stream | KeyType::Bloom)) => vec!["row", "value"],
         (Family::Subkey, Some(_)) if dump.version.is_some() => {
             vec![">chunk", "bytes"]
         }
@@ -257,6 +260,12 @@ fn cells(row: &KeyRow, columns: usize) -> Vec<String> {
         Ok(Key::ZsetScore(score)) => {
             let member = quoted(&score.member);
             vec![score.version.to_string(), neokv_resp::format_double(score.score), member]
+        }
+        Ok(Key::Subkey(SubkeyKey { subkey, .. }))
+            if row.part_of == Some(KeyType::Bloom)
+                && let Ok(words) = bloom::describe(&subkey, &row.value) =>
+        {
+            words.into()
         }
         Ok(Key::Subkey(SubkeyKey { version, subkey, .. })) => {
             vec![version.to_string(), subkey_text(row.part_of, &subkey), part_value(row)]

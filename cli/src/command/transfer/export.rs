@@ -12,7 +12,7 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::decode_slot_stats;
 use neokv_engine::KeyRange;
 use neokv_inspect::{InspectError, scan};
-use neokv_migrate::export::Job;
+use neokv_migrate::export::{Job, Written};
 use neokv_redis::access::databases::Databases;
 use neokv_redis::namespace::in_database;
 use serde::Serialize;
@@ -82,6 +82,7 @@ pub(super) fn run(
             libraries: &libraries,
             keeps_expired,
             is_internal: false,
+            leaves_out_filters: options.skip_unsupported,
         };
         let progress = &mut Stderr::new(environment.stderr, environment.stderr_is_terminal);
         if args.guard.dry_run {
@@ -93,6 +94,7 @@ pub(super) fn run(
         }
     })?;
     let indexes_left_out = name_indexes(&catalog, namespace, environment);
+    name_filters(&written, options.skip_unsupported, environment);
     let exported = Exported {
         file: file.display().to_string(),
         namespace,
@@ -131,6 +133,25 @@ fn name_indexes(
         ));
     }
     names
+}
+
+/// Notes the Bloom filters, which no other server can load.
+fn name_filters(written: &Written, is_left_out: bool, environment: &mut Environment<'_>) {
+    if written.filters == 0 {
+        return;
+    }
+    let mut names = Vec::from_iter(written.filter_names.iter().map(|name| escape::quoted(name)));
+    let unnamed = written.filters - names.len() as u64;
+    names.extend((unnamed > 0).then(|| format!("and {unnamed} more")));
+    let names = names.join(", ");
+    environment.note(&if is_left_out {
+        format!("left out these Bloom filters: {names}")
+    } else {
+        format!(
+            "only NeoKV loads this file; for Redis or Valkey, add --skip-unsupported to leave out \
+             these Bloom filters: {names}"
+        )
+    });
 }
 
 /// The namespace to export. `import` takes it from the token, so a token here is likely meant to.

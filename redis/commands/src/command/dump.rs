@@ -52,9 +52,13 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
             ("5.0.0", "Accepts `ABSTTL`."),
             ("5.0.0", "Accepts `IDLETIME` and `FREQ`."),
         ],
-        is_leader_only: Some(|args| args.get(3).is_some_and(|it| Dump::is_module_value(it))),
+        is_leader_only: Some(|args| args.get(3).is_some_and(|it| may_be_json(it))),
         events: Some(restore_events);
 };
+
+fn may_be_json(payload: &[u8]) -> bool {
+    Dump::is_module_value(payload) && !Dump::is_bloom_filter(payload)
+}
 
 fn dump(view: &View<'_>, args: &Args) -> CommandResult {
     let key = args::get(args, 1)?;

@@ -16,6 +16,7 @@
 pub mod args;
 pub mod bitmap;
 pub mod blocking;
+mod bloom;
 mod call_keys;
 pub mod declare;
 pub mod documents;

@@ -49,6 +49,7 @@ const FOR_CLIENTS: &[&[Command]] = &[
     super::hash_expiry::COMMANDS,
     super::import::COMMANDS,
     super::json::COMMANDS,
+    super::bloom::COMMANDS,
 ];
 
 /// The commands in the order of their tables, and the index over their names.

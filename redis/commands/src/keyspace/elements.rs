@@ -10,7 +10,7 @@ use neokv_encoding::stream::{self, State, Subkey};
 use neokv_encoding::{DecodeError, chunk};
 use neokv_rdb::{Consumer, Element, Group, Id, Pending, StreamInfo};
 
-const INCONSISTENT: DecodeError =
+pub(super) const INCONSISTENT: DecodeError =
     DecodeError::Invalid { what: "collection", why: "its record and its rows do not agree" };
 
 /// The receiver of elements.

@@ -37,6 +37,9 @@ const RECORD_BYTES: usize = 256;
 /// Unwanted rows are read past up to this many bytes; then a new scan starts after them.
 const SKIP_BYTES: usize = 256 << 10;
 
+/// How many Bloom filters are named.
+const NAMED_FILTERS: usize = 100;
+
 /// Why a [`RowSource`] cannot be read.
 pub type SourceError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -92,6 +95,8 @@ pub struct Exported {
     pub expired: u64,
     /// The RDB version of the file.
     pub version: u16,
+    /// Bloom filters, in the file or left out of it. [`Export::filter_names`] has the first ones.
+    pub filters: u64,
 }
 
 /// An RDB file that is being written.
@@ -100,6 +105,8 @@ pub struct Export<W> {
     databases: BTreeMap<u32, u8>,
     counts: Exported,
     is_surveyed: bool,
+    leaves_out_filters: bool,
+    filter_names: Vec<Bytes>,
 }
 
 /// The slots of one source.
@@ -148,7 +155,24 @@ impl<W: Write> Export<W> {
     }
 
     fn with_writer(writer: Writer<W>, databases: BTreeMap<u32, u8>) -> Export<W> {
-        Export { writer, databases, counts: Exported::default(), is_surveyed: false }
+        Export {
+            writer,
+            databases,
+            counts: Exported::default(),
+            is_surveyed: false,
+            leaves_out_filters: false,
+            filter_names: Vec::new(),
+        }
+    }
+
+    /// Writes no Bloom filter. Only NeoKV loads a file that has one.
+    pub fn leave_out_filters(&mut self) {
+        self.leaves_out_filters = true;
+    }
+
+    /// The names of the first 100 Bloom filters that were met.
+    pub fn filter_names(&self) -> &[Bytes] {
+        &self.filter_names
     }
 
     /// Gives the file a version that can hold the keys of these slots. [`Export::add`] does this
@@ -381,6 +405,15 @@ impl<W: Write> Export<W> {
             return None;
         }
         let database = u64::from(*self.databases.get(&user.namespace)?);
+        if kind == KeyType::Bloom {
+            self.counts.filters += 1;
+            if self.filter_names.len() < NAMED_FILTERS {
+                self.filter_names.push(user.key.clone());
+            }
+            if self.leaves_out_filters {
+                return None;
+            }
+        }
         Some(KeyHead::new(database, user.key.to_vec(), expire_ms, TypeOps::of(kind).rdb_type))
     }
 

@@ -49,11 +49,16 @@ impl Tx<'_> {
         if self.level() < level::CORRECTIONS {
             return Ok(Dump::parse_at_level_4(payload, limit)?);
         }
-        // Only the leader parses JSON.
-        if self.level() < level::JSON || self.replacement.is_none() {
-            return Ok(Dump::parse_at_level_5(payload, limit)?);
+        let reads_module = if Dump::is_bloom_filter(payload) {
+            self.level() >= level::BLOOM
+        } else {
+            // Only the leader parses JSON.
+            self.level() >= level::JSON && self.replacement.is_some()
+        };
+        if reads_module {
+            return Ok(Dump::open(payload, limit)?);
         }
-        Ok(Dump::open(payload, limit)?)
+        Ok(Dump::parse_at_level_5(payload, limit)?)
     }
 
     /// Stores a payload as a collection, whose rows `fill` writes.

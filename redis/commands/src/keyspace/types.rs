@@ -4,6 +4,7 @@
 //! `load` and `effects` run in apply, so changing what they write needs a format level.
 
 mod blob;
+mod bloom;
 mod list;
 mod members;
 mod stream;
@@ -101,6 +102,15 @@ static TYPES: [TypeOps; KeyType::ALL.len()] = [
         load: |_, _| Err(bad_format()),
         encoding: |_, _, _| Ok("raw"),
         effects: blob::json_effects,
+        needs_old: |_| Ok(false),
+    },
+    TypeOps {
+        kind: KeyType::Bloom,
+        rdb_type: ValueType::Bloom,
+        dump: Rows::Elements(|subkey, value| Ok(Element::Field(subkey, value))),
+        load: bloom::load,
+        encoding: |_, _, _| Ok("raw"),
+        effects: bloom::effects,
         needs_old: |_| Ok(false),
     },
 ];

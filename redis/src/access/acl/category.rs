@@ -3,7 +3,7 @@
 use neokv_commands::command::declare::{Command, CommandGroup, Flag};
 
 /// Every category but `@all`, in the order of ACL CAT.
-pub(crate) const CATEGORIES: [&str; 23] = [
+pub(crate) const CATEGORIES: [&str; 24] = [
     "@keyspace",
     "@read",
     "@write",
@@ -27,6 +27,7 @@ pub(crate) const CATEGORIES: [&str; 23] = [
     "@scripting",
     "@json",
     "@search",
+    "@bloom",
 ];
 
 /// The ACL categories, each with its `@`: those that follow from flags and group, and the others.
@@ -34,9 +35,10 @@ pub(crate) fn categories(command: &Command) -> impl Iterator<Item = &'static str
     let admin = command.has(Flag::Admin);
     // Containers of the connection's commands are in no category of their own.
     let group = if command.subcommands.is_empty() { command.group.category() } else { None };
-    // WAIT, SORT, JSON and search are in the group for keys, and name a category instead.
-    let is_replaced =
-        |category: &&str| matches!(*category, "@connection" | "@list" | "@json" | "@search");
+    // WAIT, SORT and the commands of modules are in the group for keys, and name a category instead.
+    let is_replaced = |category: &&str| {
+        matches!(*category, "@connection" | "@list" | "@json" | "@search" | "@bloom")
+    };
     let group = group.filter(|_| !command.categories.iter().any(is_replaced));
     [
         command.has(Flag::Write).then_some("@write"),

@@ -23,7 +23,7 @@ const FOREIGN: &str = "bgrewriteaof clusterscan commandlog debug failover latenc
     vsetattr vsim xcfgset xidmprecord xnack stralgo post host:";
 
 /// The categories of Redis 8 and its modules that have no command here.
-const FOREIGN_CATEGORIES: &str = "@array @bloom @cms @cuckoo @search @tdigest @timeseries @topk";
+const FOREIGN_CATEGORIES: &str = "@array @cms @cuckoo @search @tdigest @timeseries @topk";
 
 /// What comes before the dot in the commands of those modules.
 const MODULES: &str = "_ft bf cf cms ft json search tdigest timeseries topk ts";

@@ -87,6 +87,11 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
          limits and differences.",
     ),
     (
+        "bf.add bf.exists",
+        "Redis 7.0 has no Bloom filters. These follow Redis 8: see [Bloom filters](bloom.md) for \
+         sizes, limits and differences.",
+    ),
+    (
         "importapply",
         "Only in NeoKV, for [`neoctl import`](migrate.md#without-downtime). Its user must be \
          allowed every key, and each command that it holds. It is in `@admin`.",

@@ -134,6 +134,13 @@ impl Contents {
         export.survey(self.frozen.snapshot(), SlotRange::ALL, self.now_ms)?;
         self.libraries.iter().try_for_each(|source| export.add_library(source))?;
         export.add(self.frozen.snapshot(), SlotRange::ALL, self.now_ms)?;
+        if let Some(name) = export.filter_names().first() {
+            tracing::warn!(
+                first = %name.escape_ascii(),
+                "the RDB file has Bloom filters, so only NeoKV loads it; \
+                 neoctl export --skip-unsupported leaves them out"
+            );
+        }
         export.finish()
     }
 }

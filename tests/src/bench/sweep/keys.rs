@@ -10,8 +10,8 @@ use crate::client::Connection;
 use crate::process::Server;
 
 /// The types, as the sections of `rows.txt` name them.
-const KINDS: [&str; 10] =
-    ["string", "hash", "set", "list", "zset", "lex", "geo", "hll", "stream", "json"];
+const KINDS: [&str; 11] =
+    ["string", "hash", "set", "list", "zset", "lex", "geo", "hll", "stream", "json", "bloom"];
 
 /// Bytes of a string for each of its elements: the large ones have 1 MB.
 const STRING_BYTES: u32 = 50;
@@ -110,6 +110,7 @@ fn fill(kind: &str, key: &str, elements: u32) -> Vec<String> {
         "hash" => ("HSET", |it| format!("{} {VALUE}", member(it))),
         "set" => ("SADD", member),
         "list" => ("RPUSH", member),
+        "bloom" => ("BF.MADD", member),
         "zset" => ("ZADD", |it| format!("{it} {}", member(it))),
         "lex" => ("ZADD", |it| format!("0 {}", member(it))),
         // A grid whose points are about 1 km apart.

@@ -206,6 +206,8 @@ fn a_restore_stops_before_the_time_or_id_of_a_mistake() {
         "SELECT 5",
         "JSON.SET document $ [1]",
         "JSON.ARRAPPEND document $ 2",
+        "BF.INSERT filter CAPACITY 1 ITEMS a b",
+        "COPY filter copied",
         "SELECT 0",
     ] {
         say(&mut client, line);

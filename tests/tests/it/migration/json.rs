@@ -42,7 +42,7 @@ fn documents_survive_a_kill_an_export_and_a_backup() {
 }
 
 /// An append-only file with these commands, after the RDB data of this server.
-fn append_only_file(base: Option<Server>, lines: &[&str]) -> tempfile::TempDir {
+pub(super) fn append_only_file(base: Option<Server>, lines: &[&str]) -> tempfile::TempDir {
     let mut log = bytes::BytesMut::new();
     if let Some(server) = base {
         let path = server.data().join("appendonlydir/appendonly.aof.1.base.rdb");
@@ -57,7 +57,7 @@ fn append_only_file(base: Option<Server>, lines: &[&str]) -> tempfile::TempDir {
     dir
 }
 
-fn file_in(dir: &tempfile::TempDir) -> String {
+pub(super) fn file_in(dir: &tempfile::TempDir) -> String {
     dir.path().join("appendonly.aof").display().to_string()
 }
 

@@ -12,7 +12,7 @@ use super::*;
 use crate::backup::histories;
 use crate::support::number;
 
-const JOURNAL: &str = "CONFIG SET journal-retention 1h";
+pub(super) const JOURNAL: &str = "CONFIG SET journal-retention 1h";
 const UNMARK: &str = "DEL neoctl:follow:cut-over";
 const CUT_OVER: &[&str] = &["--cut-over", "--quiet-period=50ms"];
 
@@ -42,7 +42,7 @@ pub(super) fn redis_release(name: &str, extra: &[&str]) -> Server {
     Server::valkey_at(Path::new(&program), extra).unwrap()
 }
 
-fn start(source: &Server, target: &Server, words: &[&str]) -> Tool {
+pub(super) fn start(source: &Server, target: &Server, words: &[&str]) -> Tool {
     Tool::start(neoctl(source, &["export", "-w", "--to", &url(target)]).args(words)).unwrap()
 }
 
@@ -58,12 +58,12 @@ fn following(mut tool: Tool) -> Tool {
     tool
 }
 
-fn follow(source: &Server, target: &Server) -> Tool {
+pub(super) fn follow(source: &Server, target: &Server) -> Tool {
     following(start(source, target, &["--follow"]))
 }
 
 /// Waits until the target has a write that is sent now.
-fn catch_up(tool: &mut Tool, source: &Server, target: &Server) {
+pub(super) fn catch_up(tool: &mut Tool, source: &Server, target: &Server) {
     let mark = format!("\"{}\"", number(&mut source.connect().unwrap(), "INCR {b}mark"));
     let mut theirs = target.connect().unwrap();
     wait_for(tool, "the mark", |_| ask(&mut theirs, "GET {b}mark") == mark);
@@ -74,7 +74,7 @@ fn finish(mut tool: Tool) -> String {
     tool.output()
 }
 
-fn assert_fails(tool: Tool, cause: &str) {
+pub(super) fn assert_fails(tool: Tool, cause: &str) {
     let said = failure(tool);
     assert!(said.contains(cause), "{said}");
 }

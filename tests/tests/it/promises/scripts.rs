@@ -43,7 +43,7 @@ fn a_call_that_redis_would_run_undoes_its_script_even_under_pcall() {
 fn a_missing_command_undoes_the_script_that_fails_for_it() {
     let server = neokv(&[]);
     let mut client = server.connect().unwrap();
-    for words in ["'pubsub', 'numpat'", "'LOLWUT'", "'memory', 'stats'", "'bf.add', 'b', job"] {
+    for words in ["'pubsub', 'numpat'", "'LOLWUT'", "'memory', 'stats'", "'cf.add', 'b', job"] {
         for call in ["redis.call", "return redis.pcall"] {
             loses_no_job(&mut client, &format!("{call}({words})"), "from script");
         }

@@ -36,6 +36,11 @@ const CASES: &[Case] = &[
     Case { writes: "PFADD # a b c", reads: "PFCOUNT #", ops: "pfadd" },
     Case { writes: "JSON.SET # $ [1]; JSON.ARRAPPEND # $ 2", reads: "JSON.GET #", ops: "json.set" },
     Case {
+        writes: "BF.RESERVE # 0.01 2; BF.ADD # a; BF.MADD # b c; BF.INSERT # ITEMS d",
+        reads: "BF.MEXISTS # a b c d e; BF.INFO #",
+        ops: "bf.reserve, bf.add, bf.madd, bf.insert",
+    },
+    Case {
         writes: "HSET # a 1 b 2 c 3; HPEXPIREAT # @ FIELDS 2 a b; HPERSIST # FIELDS 1 b; HDEL # c; \
                  HINCRBY # a 5",
         reads: "HGETALL #; HPEXPIRETIME # FIELDS 2 a b",

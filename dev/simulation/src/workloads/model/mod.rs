@@ -5,6 +5,7 @@
 //! command cannot reach it, and looks which of the possible values it has. Another client reads the
 //! whole value meanwhile, and must see one that the key has had during that read.
 
+mod bloom;
 mod collections;
 mod json;
 mod sequences;
@@ -92,8 +93,12 @@ pub async fn run(scenario: &Scenario) -> Checked {
     let mut kinds = [0, 1, 2, 3, 4, 5];
     clock::draw(|rng| rng.shuffle(&mut kinds));
     let [one, other, .., last] = kinds;
-    // A third of the runs have a JSON document.
-    let other = if last < 2 { 6 } else { other };
+    // A third of the runs have a JSON document, and a sixth a Bloom filter.
+    let other = match last {
+        0 | 1 => 6,
+        2 => 7,
+        _ => other,
+    };
     tokio::try_join!(run_kind(scenario, one), run_kind(scenario, other)).map(drop)
 }
 
@@ -105,7 +110,8 @@ async fn run_kind(scenario: &Scenario, kind: u8) -> Checked {
         3 => run_one::<Hash>(scenario, "{hash}").await,
         4 => run_one::<Set>(scenario, "{set}").await,
         5 => run_one::<SortedSet>(scenario, "{zset}").await,
-        _ => run_one::<json::Document>(scenario, "{json}").await,
+        6 => run_one::<json::Document>(scenario, "{json}").await,
+        _ => run_one::<bloom::Filter>(scenario, "{bloom}").await,
     }
 }
 

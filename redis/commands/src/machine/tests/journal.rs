@@ -95,6 +95,8 @@ fn effects_name_one_key_and_depend_on_neither_time_nor_chance() {
          XADD x MAXLEN 1 * f w => xadd x 1700000000000-0 f w, xtrim x maxlen 1;
          JSON.SET j $ [1] => json.set j $ [1];
          JSON.ARRAPPEND j $ 2 => json.set j $ [1,2];
+         BF.MADD b x y => bf.madd b x y;
+         BF.ADD b x =>
          FLUSHALL => flush  0 16384;",
     );
 }

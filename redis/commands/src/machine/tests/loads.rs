@@ -123,13 +123,15 @@ const CALLS: &str = "\
     JSON.MERGE doc $.n 3,JSON.NUMINCRBY doc $.n 1,JSON.NUMMULTBY doc $.n 2,JSON.CLEAR doc $.n,\
     JSON.STRAPPEND doc $.none '\"\"',JSON.TOGGLE doc $.n,JSON.ARRAPPEND doc $.a 1,\
     JSON.ARRINSERT doc $.a 0 1,JSON.ARRPOP doc $.a,JSON.ARRTRIM doc $.a 0 0,JSON.DEL doc $.n,\
-    JSON.FORGET doc $.a";
+    JSON.FORGET doc $.a,BF.RESERVE bf2 0.1 9,BF.ADD bf a,BF.MADD bf b c,BF.INSERT bf ITEMS d,\
+    BF.EXISTS bf a,BF.MEXISTS bf b e,BF.CARD bf,BF.INFO bf";
 
 #[test]
 fn the_trial_run_of_each_command_loads_the_rows_that_it_reads() {
     let (mut bench, long) = (filled(), "v".repeat(150_000));
     bench.run(&format!("SET long {long}"));
     bench.run(&format!(r#"JSON.SET doc $ '{{"n":0,"long":"{long}","a":[]}}'"#));
+    bench.run("BF.INSERT bf CAPACITY 100000 ITEMS x y z");
     // This builds the rank index.
     bench.run("ZRANGESTORE top zset 900 950");
     bench.run("SADD few m1 m300 m1200 m1999");

@@ -107,6 +107,7 @@ impl Server {
     async fn fill(&mut self, command: &Command) {
         let template: &[&str] = match command.group {
             _ if command.group_name() == "json" => &[r#"JSON.SET K $ {"1":["V"]}"#],
+            _ if command.group_name() == "bf" => &["BF.ADD K V"],
             CommandGroup::String | CommandGroup::Bitmap => &["SET K V"],
             CommandGroup::Hash => &["HSET K 1 V V 1"],
             CommandGroup::Set => &["SADD K 1 V"],
