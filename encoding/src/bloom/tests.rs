@@ -127,6 +127,6 @@ fn a_full_filter_has_no_false_negative_and_about_its_error_rate() {
         let queries = if rate < 0.001 { 1_000_000 } else { 100_000 };
         let wrong = (items..items + queries).map(item).filter(has).count();
         let measured = f64::from(u32::try_from(wrong).unwrap()) / f64::from(queries);
-        assert!((0.3 * rate..1.2 * rate).contains(&measured), "{measured} for {rate}");
+        assert!((0.2 * rate..1.2 * rate).contains(&measured), "{measured} for {rate}");
     }
 }

@@ -40,6 +40,7 @@ mod guess;
 mod journal;
 mod limit;
 mod message;
+mod parts;
 mod record;
 pub mod render;
 mod side;
@@ -51,21 +52,19 @@ use record::{Format, record};
 pub use self::{
     guess::guess,
     limit::{MAX_DEPTH, MAX_FIELDS},
+    parts::{part_of, stream_key, stream_value},
     record::{Recorder, layout},
     span::{Explained, Span},
 };
-use crate::bloom;
 pub use crate::layout::show::utc;
 use crate::{
-    backup, chunk, double,
+    backup,
     error::DecodeError,
     family::Family,
     identity,
     key::{self, DefaultKey, RaftStateKind, RegionKind, SubkeyFamilyRef},
     layout::{Field, Reader, Result, Trace},
-    marker, meta,
-    metadata::{self, KeyType},
-    raft, region, search, slot, slot_stats, snapshot, stream, synced, v1,
+    marker, meta, metadata, raft, region, search, slot, slot_stats, snapshot, synced, v1,
 };
 
 /// Evidence in bits of a slot that is the one the key hashes to: one of 2^14.
@@ -250,81 +249,6 @@ pub fn value(family: Family, key: &[u8], value: &[u8]) -> Explained {
 
 const PART: Format =
     Format { name: "subkey value", why: "one field, member, element or string chunk" };
-
-const BLOOM_FILTER: Format =
-    Format { name: "Bloom filter", why: "its settings, and how full it is" };
-const BLOOM_BLOCK: Format = Format { name: "Bloom filter block", why: "a part of a sub-filter" };
-
-/// Explains a value of family `subkey` where the type of what it is part of is known.
-pub fn part_of(kind: KeyType, value: &[u8]) -> Explained {
-    const FIELD_VALUE: &Field = &Field::new("field value", "the field name is stored in the key");
-    const ELEMENT: &Field = &Field::new("element", "the list position is stored in the key");
-    const CHUNK: &Field =
-        &Field::new("chunk", "the chunk number is stored in the key; missing bytes read as zeros");
-    const STREAM_ROW: &Field = &Field::new("stream row", "the tag in its subkey gives the format");
-    let rest = |field: &'static Field| {
-        record(&PART, value, |r| {
-            r.rest(field);
-            Ok(())
-        })
-        .0
-    };
-    match kind {
-        KeyType::Hash => rest(FIELD_VALUE),
-        KeyType::List => rest(ELEMENT),
-        KeyType::Set => empty(value),
-        KeyType::Stream => rest(STREAM_ROW),
-        KeyType::Zset => record(&PART, value, double::read_value).0,
-        // The two kinds of row differ in length.
-        KeyType::Bloom if value.len() == bloom::BLOCK_BYTES => {
-            record(&BLOOM_BLOCK, value, bloom::Block::read).0
-        }
-        KeyType::Bloom => record(&BLOOM_FILTER, value, bloom::Filter::read).0,
-        KeyType::String | KeyType::Json => {
-            let mut explained = rest(CHUNK);
-            if let Err(error) = chunk::decode(&chunk::subkey(0), value) {
-                explained.add_problem("chunk", error.to_string());
-            }
-            explained
-        }
-    }
-}
-
-/// Explains a key of family `subkey` that is known to belong to a stream.
-pub fn stream_key(bytes: &[u8]) -> Explained {
-    let mut explained = key(Family::Subkey, bytes);
-    let Ok(part) = key::SubkeyRef::decode(bytes) else { return explained };
-    match (stream::Subkey::decode(part.subkey), explained.root.children.last_mut()) {
-        (Ok(subkey), Some(span)) => span.value = subkey.to_string(),
-        (Ok(_), None) => {}
-        (Err(error), _) => explained.add_problem("subkey", error.to_string()),
-    }
-    explained
-}
-
-/// Explains the value of a stream's row by its subkey.
-pub fn stream_value(subkey: &[u8], value: &[u8]) -> Explained {
-    let format = |name, why| Format { name, why };
-    match stream::Subkey::decode(subkey) {
-        Ok(stream::Subkey::Entry(_)) => {
-            record(&format("stream entry", "fields and values"), value, stream::read_fields).0
-        }
-        Ok(stream::Subkey::Group(_)) => {
-            record(&format("stream group", "a consumer group"), value, stream::read_group).0
-        }
-        Ok(stream::Subkey::Consumer(..)) => {
-            record(&format("stream consumer", "a group member"), value, stream::read_consumer).0
-        }
-        Ok(stream::Subkey::Pending(..)) => {
-            record(&format("pending entry", "not yet acknowledged"), value, stream::read_pending).0
-        }
-        Ok(stream::Subkey::Owned(..)) => empty(value),
-        Ok(stream::Subkey::State) => {
-            record(&format("stream state", "what appends keep"), value, stream::read_state).0
-        }
-        Err(error) => unknown_key(value, &error),
-    }
-}
 
 /// Explains a log entry, including the message inside.
 pub fn entry(bytes: &[u8]) -> Explained {

@@ -34,6 +34,15 @@ fn constants() {
     let tag = |kind| metadata::Header::new(kind, 0).with_size(1 << 20).encode()[0] & 0x0f;
     assert_eq!(
         kinds.map(|&kind| format!("{} {}", tag(kind), kind.name())).collect::<Vec<_>>(),
-        ["1 string", "2 hash", "3 list", "4 set", "5 zset", "8 stream", "10 ReJSON-RL"]
+        [
+            "1 string",
+            "2 hash",
+            "3 list",
+            "4 set",
+            "5 zset",
+            "8 stream",
+            "10 ReJSON-RL",
+            "9 MBbloom--"
+        ]
     );
 }

@@ -94,7 +94,7 @@ impl<M: StateMachine> Region<M> {
     ///
     /// async fn count_rows<M: StateMachine>(region: &Region<M>) -> Result<usize, Error> {
     ///     let point = region.read_index_from_leader(region.descriptor().epoch).await?;
-    ///     // The engine also has the rows of other Regions, for which the permission does not hold.
+    ///     // The engine also has rows of other Regions, for which the permission does not hold.
     ///     let own = KeyRange::of_slots(point.descriptor.slots);
     ///     let count = region.read_snapshot(&point, |rows, _now_ms| {
     ///         rows.range(Family::Metadata, own)?.try_fold(0, |count, row| row.map(|_| count + 1))

@@ -16,6 +16,13 @@ fn redis_py_uses_filters() {
     assert_eq!(assert_success(&python.output().unwrap()), "ok\n");
 }
 
+/// In Lua, 0 is true.
+#[test]
+fn a_script_gets_booleans_in_resp3() {
+    let script = "redis.setresp(3) return redis.call('BF.EXISTS', 'f', 'a') and 'yes' or 'no'";
+    check(&mut neokv(&[]).connect().unwrap(), &[(&format!("EVAL \"{script}\" 1 f"), "\"no\"")]);
+}
+
 #[test]
 fn a_default_filter_keeps_its_items_and_its_error_rate_through_a_kill() {
     let items = |from: u32| Vec::from_iter((from..from + 25_000).map(|it| format!("user:{it}")));

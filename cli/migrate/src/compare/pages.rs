@@ -53,6 +53,7 @@ impl<S: Sides> Pages<'_, S> {
             ("set", "set") => self.set(),
             ("zset", "zset") => self.sorted_set(),
             ("stream", "stream") => self.stream(),
+            ("MBbloom--", "MBbloom--") => self.bloom_filter(),
             _ => return Ok(Some(Difference::Type)),
         };
         // A key that expires meanwhile has empty pages, and makes XINFO and XPENDING fail.
@@ -93,6 +94,16 @@ impl<S: Sides> Pages<'_, S> {
 
     fn step(&self, length: u64, most: u64) -> u64 {
         (length / (self.bytes / PAGE_BYTES).max(1)).clamp(1, most)
+    }
+
+    /// A filter has no pages. Of one that is too large for a reply, the counts are compared.
+    fn bloom_filter(&mut self) -> Result<bool, S::Error> {
+        let mut replies = self.both("DUMP", &[])?;
+        if replies.iter().any(Value::is_error) {
+            replies = self.both("BF.INFO", &[])?;
+        }
+        let [theirs, ours] = replies;
+        Ok(!theirs.is_error() && theirs == ours)
     }
 
     /// A string or a list, by ranges of indexes.

@@ -100,7 +100,8 @@ pub(crate) fn check(
     loader: &mut Loader<'_, '_>,
 ) -> Result<(), MigrateError> {
     let Some(words) = forms::translate(words.to_vec()).words else { return Ok(()) };
-    let kind = kind(&words, loader.options).map_err(|why| unapplied(place, &name(&words), why))?;
+    let refused = |why| unapplied(place, &journal::with_key(&words), why);
+    let kind = kind(&words, loader.options).map_err(refused)?;
     if let Kind::Index(change) = kind {
         return catalog::check(change, &words, (place, database), loader);
     }
@@ -127,7 +128,7 @@ fn kind(words: &[Bytes], options: &Options) -> Result<Kind, &'static str> {
     };
     Ok(match command.handler {
         _ if command.check_arity(words).is_err() => return refuse("wrong number of arguments"),
-        // The filter itself cannot be imported. With only the later items, it would deny the others.
+        // The filter itself cannot be imported. With only later items, it would deny the others.
         Handler::Write(_) if command.group_name() == "bf" => {
             return refuse("the Bloom filters of other servers cannot be imported");
         }
@@ -254,7 +255,7 @@ impl<'a> Applier<'a> {
 
     /// The error for a command that cannot be applied. Those before it are applied first.
     fn stop(&mut self, words: &[Bytes], why: &str) -> MigrateError {
-        self.flush().err().unwrap_or_else(|| unapplied(&self.place, &name(words), why))
+        self.flush().err().unwrap_or_else(|| unapplied(&self.place, &journal::with_key(words), why))
     }
 
     fn commit(&mut self, end: u64) -> Result<(), MigrateError> {

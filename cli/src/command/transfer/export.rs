@@ -40,6 +40,8 @@ struct Exported {
     libraries: Number,
     /// The names of the search indexes, which an RDB file of NeoKV does not hold.
     indexes_left_out: Vec<String>,
+    /// How many Bloom filters `--skip-unsupported` has left out.
+    filters_left_out: Number,
     bytes: Number,
     /// The ID after which the change feed has exactly what the file lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -103,6 +105,7 @@ pub(super) fn run(
         expired: Number(written.expired),
         libraries: Number(libraries.len() as u64),
         indexes_left_out,
+        filters_left_out: Number(if options.skip_unsupported { written.filters } else { 0 }),
         bytes: Number(written.bytes),
         feed_id: feed_id.map(|id| id.to_string()),
         version: written.version,
@@ -221,6 +224,13 @@ impl Answer for Exported {
         if !self.indexes_left_out.is_empty() {
             let count = self.indexes_left_out.len().to_string();
             facts.push(("indexes", count, "left out, and listed on stderr"));
+        }
+        if self.filters_left_out.0 > 0 {
+            facts.push((
+                "filters",
+                self.filters_left_out.to_string(),
+                "left out, and listed on stderr",
+            ));
         }
         facts.extend(self.feed_id.clone().map(|id| ("feed ID", id, "")));
         page.facts(&facts);

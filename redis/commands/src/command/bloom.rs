@@ -44,23 +44,21 @@ pub(super) const COMMANDS: &[Command] = commands! { Generic, level: BLOOM;
         effects: Some(Rule::Command);
     "bf.add", 3, Write(add), [Write DenyOom], "8.0.0", COST,
         "Add an item to a Bloom filter; returns 0 if it seems to be there already.",
-        keys: &[one(&[Rw, Access, Insert])],
+        keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, ITEM],
         categories: CATEGORY,
-        in_resp3: Some(as_booleans),
         events: Some(|it| it.each_changed('d', "bf.add")),
         effects: Some(Rule::Command);
     "bf.madd", -3, Write(madd), [Write DenyOom], "8.0.0", COST,
         "Add several items to a Bloom filter.",
-        keys: &[one(&[Rw, Access, Insert])],
+        keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, ITEM.multiple()],
         categories: CATEGORY,
-        in_resp3: Some(as_booleans),
         events: Some(|it| it.each_changed('d', "bf.add")),
-        effects: Some(Rule::Command);
+        effects: Some(Rule::Items { after: None });
     "bf.insert", -4, Write(insert), [Write DenyOom], "8.0.0", COST,
-        "Add several items to a Bloom filter, which is created with these settings if it is missing.",
-        keys: &[one(&[Rw, Access, Insert])],
+        "Add several items to a Bloom filter, and create a missing one with these settings.",
+        keys: &[one(&[Rw, Insert])],
         arguments: &[
             KEY,
             integer("capacity").after("CAPACITY").optional(),
@@ -72,21 +70,18 @@ pub(super) const COMMANDS: &[Command] = commands! { Generic, level: BLOOM;
             ITEM.multiple(),
         ],
         categories: CATEGORY,
-        in_resp3: Some(as_booleans),
         events: Some(|it| it.each_changed('d', "bf.add")),
-        effects: Some(Rule::Command);
+        effects: Some(Rule::Items { after: Some("ITEMS") });
     "bf.exists", 3, Read(exists, Budgeted), [ReadOnly], "8.0.0", COST,
         "Return 1 if a Bloom filter may have an item, and 0 if it certainly does not.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, ITEM],
-        categories: CATEGORY,
-        in_resp3: Some(as_booleans);
+        categories: CATEGORY;
     "bf.mexists", -3, Read(mexists, Budgeted), [ReadOnly], "8.0.0", COST,
         "Ask a Bloom filter for several items.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, ITEM.multiple()],
-        categories: CATEGORY,
-        in_resp3: Some(as_booleans);
+        categories: CATEGORY;
     "bf.card", 2, Read(card, Budgeted), [ReadOnly Fast], "8.0.0", "O(1)",
         "Return how many items were added to a Bloom filter as new.",
         keys: &[one(&[Ro])],
@@ -136,14 +131,6 @@ const FACTS: [Fact; 5] = [
     },
 ];
 
-fn as_booleans(reply: &Reply) -> Reply {
-    match reply {
-        Reply::Integer(number) => Reply::Boolean(*number != 0),
-        Reply::Array(replies) => Reply::Array(replies.iter().map(as_booleans).collect()),
-        other => other.clone(),
-    }
-}
-
 fn reserve(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let key = args::get(args, 1)?;
     let settings = Settings::of_reserve(args)?;
@@ -157,8 +144,8 @@ fn reserve(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 fn add(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let mut filter = open_or_create(tx, args::get(args, 1)?, Some(Settings::DEFAULT))?;
     let reply = match filter.add(tx, Item::new(args::get(args, 2)?))? {
-        Added::New => Reply::Integer(1),
-        Added::Present => Reply::Integer(0),
+        Added::New => Reply::Boolean(true),
+        Added::Present => Reply::Boolean(false),
         Added::NoRoom => return Err(CommandError::custom(why_full(filter.filter()))),
     };
     filter.store(tx)?;
@@ -193,8 +180,8 @@ fn add_all(tx: &mut Tx<'_>, mut filter: OpenFilter, items: &Args) -> CommandResu
     let mut replies = Vec::with_capacity(items.len());
     for item in items {
         match filter.add(tx, Item::new(item))? {
-            Added::New => replies.push(Reply::Integer(1)),
-            Added::Present => replies.push(Reply::Integer(0)),
+            Added::New => replies.push(Reply::Boolean(true)),
+            Added::Present => replies.push(Reply::Boolean(false)),
             // As in Redis, the earlier items stay, and the reply ends with the error.
             Added::NoRoom => {
                 replies.push(Reply::error(why_full(filter.filter())));
@@ -228,8 +215,8 @@ fn mexists(view: &View<'_>, args: &Args) -> CommandResult {
 }
 
 fn answer(view: &View<'_>, filter: Option<&OpenFilter>, item: &[u8]) -> CommandResult {
-    let Some(filter) = filter else { return Ok(Reply::Integer(0)) };
-    Ok(Reply::Integer(filter.contains(view, Item::new(item))?.into()))
+    let Some(filter) = filter else { return Ok(Reply::Boolean(false)) };
+    Ok(Reply::Boolean(filter.contains(view, Item::new(item))?))
 }
 
 fn card(view: &View<'_>, args: &Args) -> CommandResult {

@@ -18,6 +18,11 @@ pub enum Rule {
     Rows,
     /// As it was sent. Its first argument is its only key, and it uses neither time nor chance.
     Command,
+    /// The same, but its last words are items, which may be divided among several effects.
+    Items {
+        /// The keyword that they follow. Without one, they follow the key.
+        after: Option<&'static str>,
+    },
     /// It has changed nothing but a deadline.
     Deadline,
     /// By its rows, as the removal of what has expired.

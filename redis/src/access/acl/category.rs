@@ -35,7 +35,7 @@ pub(crate) fn categories(command: &Command) -> impl Iterator<Item = &'static str
     let admin = command.has(Flag::Admin);
     // Containers of the connection's commands are in no category of their own.
     let group = if command.subcommands.is_empty() { command.group.category() } else { None };
-    // WAIT, SORT and the commands of modules are in the group for keys, and name a category instead.
+    // WAIT, SORT and those of modules are in the group for keys, and name a category instead.
     let is_replaced = |category: &&str| {
         matches!(*category, "@connection" | "@list" | "@json" | "@search" | "@bloom")
     };

@@ -1,7 +1,7 @@
 //! Bloom filters in exports, imports, backups and the inspectors.
 
 use super::json::{append_only_file, file_in};
-use super::mirror::{JOURNAL, assert_fails, catch_up, follow, start};
+use super::mirror::{JOURNAL, assert_fails, catch_up, finish, follow, start};
 use super::*;
 
 /// A small filter that has scaled and expires, and one of 5 MB, which is sent in pieces.
@@ -49,6 +49,7 @@ fn a_file_without_the_filters_names_them_and_loads_into_redis() {
     let state_of_export = state_of_file(|file| {
         let (answer, notes) = succeed(&source, &["export", file, "--skip-unsupported"]);
         assert_eq!(answer["keys"], 1);
+        assert_eq!(answer["filters_left_out"], 2);
         assert!(notes.contains("\"small\"") && notes.contains("\"large\""), "{notes}");
     });
     assert_eq!(state_of_export, state(&redis_with(&[], &[&["SET text 1"]])));
@@ -64,7 +65,9 @@ fn a_live_export_carries_filters_to_neokv_and_names_them_for_redis() {
     run_all(&mut client, &["BF.MADD small c d", "BF.ADD large new", "COPY large copied"]);
     catch_up(&mut tool, &source, &target);
     assert!(filters(&target, "copied") == filters(&source, "large"));
-    drop(tool);
+    finish(start(&source, &target, &["--cut-over"]));
+    finish(tool);
+    succeed(&source, &["export", "--resume-writes", "--namespace", "0", "-w"]);
 
     run_all(&mut client, &["DEL large copied"]);
     let cause = "key \"small\" of database 0 is a Bloom filter";
@@ -82,7 +85,7 @@ fn an_import_does_not_rebuild_a_part_of_another_server_s_filter() {
     let dir = append_only_file(None, &["SET text 1", "BF.ADD seen a"]);
     let target = neokv(&[]);
     let said = fail(&target, &["import", &file_in(&dir), "-w"], 3);
-    assert!(said.contains("Bloom filters of other servers"), "{said}");
+    assert!(said.contains("Bloom filters of other servers") && said.contains("seen"), "{said}");
     let words = ["import", &file_in(&dir), "-w", "--replace", "--skip-unsupported"];
     let (_, notes) = succeed(&target, &words);
     assert!(notes.contains("seen"), "{notes}");

@@ -228,8 +228,8 @@ fn what_cannot_be_applied_exactly_once_stops_it() {
 
     for (line, cause) in [
         ("SWAPDB 0 1", "SWAPDB: an import cannot apply it"),
-        ("RENAME a b", "RENAME: the keys of 'rename' are in different Regions"),
-        ("LPUSH foreign x", "LPUSH: ERR 'lpush' failed: WRONGTYPE"),
+        ("RENAME a b", "RENAME \"a\": the keys of 'rename' are in different Regions"),
+        ("LPUSH foreign x", "LPUSH \"foreign\": ERR 'lpush' failed: WRONGTYPE"),
         ("EVAL \"redis.call('set', 'c', ('x'):rep(9000))\" 0", "--max-element-size"),
     ] {
         run_all(&mut client, &["FLUSHALL", "MSET a 1 b 2"]);

@@ -69,7 +69,7 @@ pub(super) fn catch_up(tool: &mut Tool, source: &Server, target: &Server) {
     wait_for(tool, "the mark", |_| ask(&mut theirs, "GET {b}mark") == mark);
 }
 
-fn finish(mut tool: Tool) -> String {
+pub(super) fn finish(mut tool: Tool) -> String {
     until("the end", || tool.has_succeeded().unwrap());
     tool.output()
 }

@@ -40,10 +40,15 @@ impl Journal {
 
 /// A command's name and first key. Of an unknown command, that is usually the first argument.
 pub(super) fn in_words(words: &[Bytes], database: u64) -> String {
+    format!("{} in database {database}", with_key(words))
+}
+
+/// The name of a command and its first key.
+pub(super) fn with_key(words: &[Bytes]) -> String {
     let key = match table::find(words) {
         Ok((_, command)) => keys(command.keys, words).next(),
         Err(_) => words.get(1),
     };
     let key = key.map(|key| format!(" {}", show::quoted(key.get(..KEY_BYTES).unwrap_or(key))));
-    format!("{}{} in database {database}", super::name(words), key.unwrap_or_default())
+    format!("{}{}", super::name(words), key.unwrap_or_default())
 }

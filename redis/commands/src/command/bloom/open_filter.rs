@@ -1,5 +1,7 @@
 //! A filter that a command has opened: its settings are read once, and written back at the end.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
 use neokv_encoding::DecodeError;
 use neokv_encoding::bloom::{Block, BlockId, FILTER_ROW, Filter, Item};
@@ -10,6 +12,10 @@ use crate::keyspace::{OpenKey, Tx, View};
 
 const NO_SETTINGS: DecodeError =
     DecodeError::Invalid { what: "Bloom filter", why: "the row with its settings is missing" };
+
+/// The blocks that one command may read. Items that are present write nothing, so the write limit
+/// does not bound them. Apply counts too, so changing this needs a format level.
+const MAX_READS: u32 = 1 << 22;
 
 /// What has become of an item.
 pub(super) enum Added {
@@ -25,6 +31,7 @@ pub(super) struct OpenFilter {
     filter: Filter,
     /// Whether `filter` differs from its row.
     is_changed: bool,
+    reads: Cell<u32>,
 }
 
 impl OpenFilter {
@@ -32,7 +39,12 @@ impl OpenFilter {
     pub(super) fn open(view: &View<'_>, key: &Bytes) -> Result<Option<OpenFilter>, CommandError> {
         let Some(rows) = view.open(key, KeyType::Bloom)? else { return Ok(None) };
         let row = view.part(&rows, FILTER_ROW)?.ok_or(NO_SETTINGS)?;
-        Ok(Some(OpenFilter { rows, filter: Filter::decode(&row)?, is_changed: false }))
+        Ok(Some(OpenFilter {
+            rows,
+            filter: Filter::decode(&row)?,
+            is_changed: false,
+            reads: Cell::new(0),
+        }))
     }
 
     /// A new filter, of which nothing is written yet.
@@ -44,7 +56,7 @@ impl OpenFilter {
         let mut rows = tx.create(key, KeyType::Bloom)?;
         // The row with the settings counts too, so the collection is never empty.
         rows.grow()?;
-        Ok(OpenFilter { rows, filter, is_changed: true })
+        Ok(OpenFilter { rows, filter, is_changed: true, reads: Cell::new(0) })
     }
 
     pub(super) fn filter(&self) -> &Filter {
@@ -86,6 +98,12 @@ impl OpenFilter {
     }
 
     fn block(&self, view: &View<'_>, id: BlockId) -> Result<Option<Block>, CommandError> {
+        self.reads.update(|reads| reads + 1);
+        if self.reads.get() > MAX_READS {
+            return Err(CommandError::custom(format!(
+                "ERR the items times the sub-filters exceed {MAX_READS}; send fewer items at once"
+            )));
+        }
         let row = view.part(&self.rows, &id.encode())?;
         Ok(row.map(|row| Block::decode(&row)).transpose()?)
     }

@@ -13,17 +13,17 @@ const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong ki
 #[test]
 fn add_and_ask() {
     Bench::new().check(&[
-        ("BF.EXISTS f a", "0"),
-        ("BF.MEXISTS f a b", "[0 0]"),
+        ("BF.EXISTS f a", "false"),
+        ("BF.MEXISTS f a b", "[false, false]"),
         ("BF.CARD f", "0"),
         ("BF.INFO f", "ERR not found"),
         ("BF.INSERT f NOCREATE ITEMS a", "ERR not found"),
-        ("BF.ADD f a", "1"),
+        ("BF.ADD f a", "true"),
         ("EXPIRE f 100", "1"),
-        ("BF.ADD f a", "0"),
-        ("BF.MADD f b a '' b", "[1 0 1 0]"),
-        ("BF.INSERT f CAPACITY 5 ITEMS c ITEMS", "[1 1]"),
-        ("BF.MEXISTS f a z '' ITEMS", "[1 0 1 1]"),
+        ("BF.ADD f a", "false"),
+        ("BF.MADD f b a '' b", "[true, false, true, false]"),
+        ("BF.INSERT f CAPACITY 5 ITEMS c ITEMS", "[true, true]"),
+        ("BF.MEXISTS f a z '' ITEMS", "[true, false, true, true]"),
         ("BF.CARD f", "5"),
         ("BF.INFO f capacity", "[100]"),
         ("BF.INFO f size", "[256]"),
@@ -35,9 +35,9 @@ fn add_and_ask() {
         ("HGETALL f", WRONG_TYPE),
         ("COPY f g", "1"),
         ("DEL f", "1"),
-        ("BF.ADD f z", "1"),
-        ("BF.MEXISTS f a z", "[0 1]"),
-        ("BF.MEXISTS g a z", "[1 0]"),
+        ("BF.ADD f z", "true"),
+        ("BF.MEXISTS f a z", "[false, true]"),
+        ("BF.MEXISTS g a z", "[true, false]"),
         ("SET s v", "OK"),
         ("BF.ADD s a", WRONG_TYPE),
         ("BF.EXISTS s a", WRONG_TYPE),
@@ -50,20 +50,22 @@ fn a_full_filter_scales_or_refuses() {
     let mut bench = Bench::new();
     bench.check(&[
         ("BF.RESERVE fixed 0.001 2 NONSCALING", "OK"),
-        ("BF.MADD fixed a b a c d", "[1 1 0 ERR non scaling filter is full]"),
+        ("BF.MADD fixed a b a c d", "[true, true, false, ERR non scaling filter is full]"),
         ("BF.ADD fixed c", "ERR non scaling filter is full"),
-        ("BF.ADD fixed b", "0"),
+        ("BF.ADD fixed b", "false"),
         ("BF.CARD fixed", "2"),
-        ("BF.INSERT f CAPACITY 2 EXPANSION 3 ITEMS a b", "[1 1]"),
+        ("BF.INSERT f CAPACITY 2 EXPANSION 3 ITEMS a b", "[true, true]"),
         ("BF.INFO f FILTERS", "[1]"),
-        ("BF.MADD f c a", "[1 0]"),
+        ("BF.MADD f c a", "[true, false]"),
         ("BF.INFO f FILTERS", "[2]"),
         ("BF.INFO f CAPACITY", "[8]"),
         ("BF.RESERVE long 1e-18 1 EXPANSION 1", "OK"),
     ]);
-    (0..255).for_each(|item| assert_eq!(bench.run(&format!("BF.ADD long {item}")), "1"));
+    (0..255).for_each(|item| assert_eq!(bench.run(&format!("BF.ADD long {item}")), "true"));
     assert!(bench.run("BF.ADD long 255").contains("limit of 255 sub-filters"));
-    (0..255).for_each(|item| assert_eq!(bench.run(&format!("BF.EXISTS long {item}")), "1"));
+    let slow = format!("BF.MADD long{}", " 254".repeat(17_000));
+    assert!(bench.run(&slow).contains("send fewer items"));
+    (0..255).for_each(|item| assert_eq!(bench.run(&format!("BF.EXISTS long {item}")), "true"));
 }
 
 #[test]
@@ -98,7 +100,7 @@ fn wrong_settings_create_nothing() {
 #[test]
 fn an_item_writes_one_block_however_large_the_filter_is() {
     let mut bench = Bench::new();
-    bench.check(&[("BF.RESERVE f 0.0001 1073741824", "OK"), ("BF.ADD f a", "1")]);
+    bench.check(&[("BF.RESERVE f 0.0001 1073741824", "OK"), ("BF.ADD f a", "true")]);
     let lengths = Vec::from_iter(bench.rows(Family::Subkey).values().map(Vec::len));
     assert_eq!(lengths, [26, 256]);
 }
@@ -122,7 +124,7 @@ fn a_dump_restores_the_filter_from_level_9_on() {
     let Reply::Bulk(dump) = bench.call(words("DUMP f")) else { panic!("no payload") };
     assert_eq!(restore(&mut bench, "g", dump.to_vec()), "OK");
     assert_eq!(bench.run("DUMP g"), bench.run("DUMP f"));
-    bench.check(&[("BF.MEXISTS g a d e", "[1 1 0]"), ("BF.INFO g FILTERS", "[3]")]);
+    bench.check(&[("BF.MEXISTS g a d e", "[true, true, false]"), ("BF.INFO g FILTERS", "[3]")]);
     bench.level = 8;
     assert_eq!(
         restore(&mut bench, "h", dump.to_vec()),

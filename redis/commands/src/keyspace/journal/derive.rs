@@ -34,6 +34,7 @@ pub(super) fn effects(
         Rule::Command => {
             command.args.iter().skip(2).fold(key.effect(out, command.name), EffectWriter::word);
         }
+        Rule::Items { after } => items(key, command, after, out),
         // The elements are as they were.
         Rule::Deadline => {}
         Rule::Rows | Rule::Purge => (TypeOps::of(change.record.kind()).effects)(&mut change, out)?,
@@ -44,4 +45,17 @@ pub(super) fn effects(
         ms => key.effect(out, "pexpireat").text(ms),
     };
     Ok(())
+}
+
+/// Repeats a command in parts, so that a target with a lower write limit can apply each.
+fn items(key: &Key<'_>, command: &Written<'_>, after: Option<&str>, out: &mut EffectWriter) {
+    let words = Vec::from_iter(command.args.iter().skip(2).map(|word| &word[..]));
+    let is_keyword =
+        |word: &&[u8]| after.is_some_and(|it| word.eq_ignore_ascii_case(it.as_bytes()));
+    let first_item = words.iter().position(is_keyword).map_or(0, |keyword| keyword + 1);
+    let (options, items) = words.split_at(first_item);
+    let mut effects = key.elements(command.name, options);
+    for item in items {
+        effects.add(out).word(item);
+    }
 }

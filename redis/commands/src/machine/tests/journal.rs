@@ -95,8 +95,8 @@ fn effects_name_one_key_and_depend_on_neither_time_nor_chance() {
          XADD x MAXLEN 1 * f w => xadd x 1700000000000-0 f w, xtrim x maxlen 1;
          JSON.SET j $ [1] => json.set j $ [1];
          JSON.ARRAPPEND j $ 2 => json.set j $ [1,2];
-         BF.MADD b x y => bf.madd b x y;
-         BF.ADD b x =>
+         BF.MADD bf x y => bf.madd bf x y;
+         BF.ADD bf x =>
          FLUSHALL => flush  0 16384;",
     );
 }
@@ -233,4 +233,12 @@ fn the_rank_index_of_a_hash_has_no_effects() {
          COPY h g => hset g a 1 c 3 d 4;",
     );
     assert!(bench.view().open_any(&"g".into()).unwrap().unwrap().meta.has_rank_index());
+}
+
+#[test]
+fn the_items_of_a_bloom_filter_are_divided_among_effects() {
+    let mut bench = journaled();
+    let line = format!("BF.INSERT f CAPACITY 9 items{} ITEMS", " a".repeat(4096));
+    let found = effects(&mut bench, |bench| bench.run(&line));
+    assert!(found.ends_with(" a a, bf.insert f CAPACITY 9 items ITEMS;"), "{found}");
 }
