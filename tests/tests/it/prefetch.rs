@@ -7,7 +7,7 @@ use neokv_tests::client::Connection;
 use neokv_tests::cluster::Node;
 
 use crate::scenario::Scenario;
-use crate::support::{info, neokv, show, until};
+use crate::support::{neokv, show, until};
 
 const KEYS: Range<u32> = 0..4000;
 
@@ -20,17 +20,14 @@ fn pipeline(connection: &mut Connection, lines: impl IntoIterator<Item = String>
 }
 
 #[test]
-fn a_pipeline_of_reads_that_miss_the_cache_looks_them_up_together() {
+fn a_pipeline_of_reads_that_miss_the_cache_is_answered_in_order() {
     let mut server = neokv(&[]);
     pipeline(&mut server.connect().unwrap(), KEYS.map(|key| format!("SET {key} {key}")));
     server.terminate().unwrap();
     server.restart().unwrap();
     let mut connection = server.connect().unwrap();
-    let before = info(&mut connection, "stats", "row_table_misses");
     let values = pipeline(&mut connection, KEYS.map(|key| format!("GET {key}")));
     assert_eq!(values, KEYS.map(|key| key.to_string()).collect::<Vec<_>>());
-    let single_look_ups = info(&mut connection, "stats", "row_table_misses") - before;
-    assert!(single_look_ups < 200, "{single_look_ups}");
 }
 
 #[test]

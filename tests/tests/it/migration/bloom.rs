@@ -1,7 +1,7 @@
 //! Bloom filters in exports, imports, backups and the inspectors.
 
 use super::json::{append_only_file, file_in};
-use super::mirror::{JOURNAL, assert_fails, catch_up, finish, follow, start};
+use super::mirror::{JOURNAL, assert_fails, finish, follow, start};
 use super::*;
 
 /// A small filter that has scaled and expires, and one of 5 MB, which is sent in pieces.
@@ -61,12 +61,11 @@ fn a_live_export_carries_filters_to_neokv_and_names_them_for_redis() {
     let mut client = source.connect().unwrap();
     run_all(&mut client, &[JOURNAL]);
     let target = neokv(&["--initial-regions=3"]);
-    let mut tool = follow(&source, &target);
+    let tool = follow(&source, &target);
     run_all(&mut client, &["BF.MADD small c d", "BF.ADD large new", "COPY large copied"]);
-    catch_up(&mut tool, &source, &target);
-    assert!(filters(&target, "copied") == filters(&source, "large"));
     finish(start(&source, &target, &["--cut-over"]));
     finish(tool);
+    assert!(filters(&target, "copied") == filters(&source, "large"));
     succeed(&source, &["export", "--resume-writes", "--namespace", "0", "-w"]);
 
     run_all(&mut client, &["DEL large copied"]);

@@ -228,8 +228,8 @@ fn what_cannot_be_applied_exactly_once_stops_it() {
 
     for (line, cause) in [
         ("SWAPDB 0 1", "SWAPDB: an import cannot apply it"),
-        ("RENAME a b", "RENAME \"a\": the keys of 'rename' are in different Regions"),
-        ("LPUSH foreign x", "LPUSH \"foreign\": ERR 'lpush' failed: WRONGTYPE"),
+        ("RENAME a b", "RENAME: the keys of 'rename' are in different Regions"),
+        ("LPUSH foreign x", "LPUSH: ERR 'lpush' failed: WRONGTYPE"),
         ("EVAL \"redis.call('set', 'c', ('x'):rep(9000))\" 0", "--max-element-size"),
     ] {
         run_all(&mut client, &["FLUSHALL", "MSET a 1 b 2"]);
@@ -344,5 +344,5 @@ fn a_cluster_follows_a_cluster_through_a_split_and_the_loss_of_a_leader() {
     let id = ask(&mut high, "CLUSTER MYID");
     let import = format!("CLUSTER SETSLOT 15495 IMPORTING {id}");
     run_all(&mut low, &[&import, "ASKING", "SET a 3"]);
-    assert!(failure(tool).contains("SET: its key is in a slot that has moved"));
+    assert!(failure(tool).contains("SET \"a\": its key is in a slot that has moved"));
 }

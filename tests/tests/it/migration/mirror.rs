@@ -63,7 +63,7 @@ pub(super) fn follow(source: &Server, target: &Server) -> Tool {
 }
 
 /// Waits until the target has a write that is sent now.
-pub(super) fn catch_up(tool: &mut Tool, source: &Server, target: &Server) {
+fn catch_up(tool: &mut Tool, source: &Server, target: &Server) {
     let mark = format!("\"{}\"", number(&mut source.connect().unwrap(), "INCR {b}mark"));
     let mut theirs = target.connect().unwrap();
     wait_for(tool, "the mark", |_| ask(&mut theirs, "GET {b}mark") == mark);

@@ -231,7 +231,13 @@ impl<'a> Applier<'a> {
                     self.journal.skip(&first.call, self.source_database(first.database), &why);
                     1
                 }
-                Err(why) => return Err(unapplied(&self.place, &super::name(&first.call), &why)),
+                Err(why) => {
+                    return Err(unapplied(
+                        &self.place,
+                        &super::journal::with_key(&first.call),
+                        &why,
+                    ));
+                }
             };
             rest = rest.split_at(done).1;
         }
