@@ -11,25 +11,25 @@ struct Filters {
     count: u32,
     /// Of each. `None` leaves it to the server, so that the filters scale.
     capacity: Option<u32>,
+    /// Of one turn.
+    requests: u32,
 }
 
 const SIZES: [Filters; 3] = [
-    Filters { count: 1000, capacity: None },
-    Filters { count: 100, capacity: Some(10_000) },
-    Filters { count: 1, capacity: Some(1_000_000) },
+    Filters { count: 1000, capacity: None, requests: 20_000 },
+    Filters { count: 100, capacity: Some(10_000), requests: 20_000 },
+    // Kvrocks writes a whole sub-filter for each item, so more requests would fill the disk.
+    Filters { count: 1, capacity: Some(1_000_000), requests: 400 },
 ];
 
 /// Each command with its target.
 const COMMANDS: [(&str, f64); 2] = [("BF.ADD", 2.0), ("BF.EXISTS", 1.0)];
 
-/// The requests of one turn.
-const REQUESTS: u32 = 20_000;
-
 /// Measures all rows, NeoKV started with these further arguments, and prints each line.
 pub fn measure(neokv: &[&str], size: Size, print: impl Fn(&str)) -> io::Result<()> {
     peers::version(&peers::KVROCKS).map_err(|why| io::Error::other(format!("Kvrocks: {why}")))?;
     print("test      filters capacity    NeoKV  Kvrocks  ratio  verdict");
-    for Filters { count, capacity } in SIZES {
+    for Filters { count, capacity, requests } in SIZES {
         let servers = [Server::neokv(neokv)?, Server::kvrocks(&[], &KVROCKS)?];
         if let Some(capacity) = capacity {
             for server in &servers {
@@ -44,7 +44,7 @@ pub fn measure(neokv: &[&str], size: Size, print: impl Fn(&str)) -> io::Result<(
             let mut rates = [Vec::new(), Vec::new()];
             for _ in 0..size.rounds {
                 for (server, rates) in servers.iter().zip(&mut rates) {
-                    rates.push(run(server, scaled(REQUESTS, size.scale).max(1), &line)?);
+                    rates.push(run(server, scaled(requests, size.scale).max(1), &line)?);
                 }
             }
             let [ours, theirs] = rates.map(median);

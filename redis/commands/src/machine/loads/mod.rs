@@ -3,8 +3,8 @@
 //! That is the record of each key. If a record has further rows, the command also gets a **trial
 //! run**: its handler runs within a budget, and what it writes and answers is thrown away.
 //!
-//! Scripts, reads of mode `Blocking` and very long commands would take too long for that, so their
-//! rows are [guessed](guess).
+//! Scripts, reads of mode `Blocking`, builds of rank indexes and very long commands would take too
+//! long for that, so their rows are [guessed](guess).
 
 mod guess;
 mod trial;
@@ -22,8 +22,8 @@ use neokv_raftstore::loader::{Plan, Run};
 
 use self::trial::Trial;
 use super::LogCommand;
-use crate::command::declare::ReadMode;
 use crate::command::declare::keys::keys;
+use crate::command::declare::{ReadMode, Role};
 use crate::command::{Args, Command, Handler, import};
 use crate::keyspace::{Tx, TxSource, View, ViewSource};
 use crate::namespace::{in_database, parse_database};
@@ -177,7 +177,8 @@ impl Call {
     fn read(&self, engine: &Engine, budget: ReadBudget, tier: Tier) -> bool {
         let is_short = self.args.iter().map(Bytes::len).sum::<usize>() <= budget.bytes;
         match self.command.handler {
-            Handler::Write(handler) if is_short => {
+            // A build only scans in order. A trial would double its work, and save few disk reads.
+            Handler::Write(handler) if is_short && !self.command.is(Role::BuildsIndex) => {
                 let mut trial = Trial::new(engine, budget, tier);
                 drop(self.tx(&mut trial, budget).run(|tx| handler(tx, &self.args)));
                 !trial.is_spent()
