@@ -3,8 +3,8 @@
 //! That is the record of each key. If a record has further rows, the command also gets a **trial
 //! run**: its handler runs within a budget, and what it writes and answers is thrown away.
 //!
-//! Scripts, reads of mode `Blocking`, builds of rank indexes and very long commands would take too
-//! long for that, so their rows are [guessed](guess).
+//! Scripts, reads of mode `Blocking` and very long commands would take too long for that, so their
+//! rows are [guessed](guess).
 
 mod guess;
 mod trial;
@@ -64,6 +64,10 @@ pub fn add_call(plan: &mut Plan<'_>, call: CallRef<'_>, budget: ReadBudget) {
     if call.1.is_import() {
         plan.add(records(call.0, call.2.get(1).into_iter()), |_, _| None);
         return add_imported(plan, call);
+    }
+    // A build only scans in order. A trial run would double its work, and save few disk reads.
+    if call.1.is(Role::BuildsIndex) {
+        return plan.add(records(call.0, call.2.get(1).into_iter()), |_, _| None);
     }
     let call = Call::new(plan, call);
     let records = call.records();
@@ -177,8 +181,7 @@ impl Call {
     fn read(&self, engine: &Engine, budget: ReadBudget, tier: Tier) -> bool {
         let is_short = self.args.iter().map(Bytes::len).sum::<usize>() <= budget.bytes;
         match self.command.handler {
-            // A build only scans in order. A trial would double its work, and save few disk reads.
-            Handler::Write(handler) if is_short && !self.command.is(Role::BuildsIndex) => {
+            Handler::Write(handler) if is_short => {
                 let mut trial = Trial::new(engine, budget, tier);
                 drop(self.tx(&mut trial, budget).run(|tx| handler(tx, &self.args)));
                 !trial.is_spent()
