@@ -28,7 +28,7 @@
 //! | | aliases of search indexes, FT.ALTER and FT.TAGVALS |
 //! | | partial results of aggregations |
 //! | | reads and messages among forwarded writes; an entry of an old epoch has no effect at all |
-//! | | Bloom filters |
+//! | | Bloom filters, limits on stored bytes, and eviction |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -123,6 +123,9 @@ pub const WHOLE_EPOCHS: u32 = 9;
 
 /// From this level on, there are Bloom filters.
 pub const BLOOM: u32 = 9;
+
+/// From this level on, stores tell each other their stored bytes, and leaders evict keys.
+pub const EVICTION: u32 = 9;
 
 /// What `--version` prints after a program's name.
 pub fn version() -> String {

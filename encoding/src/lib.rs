@@ -55,6 +55,7 @@
 //! | [`stream`] | entries, consumer groups and pending entries of a stream |
 //! | [`bloom`] | which bits an item of a Bloom filter sets, and in which row |
 //! | [`metadata`] | types, expiries, sizes: the record of a user key |
+//! | [`eviction`] | eviction policies, and the condition of a logged eviction |
 //! | [`epoch`] | which shape of a Region a request or an entry refers to |
 //! | [`raft`] | log entries, votes, memberships |
 //! | [`region`] | replicas, descriptors, applied states |
@@ -103,6 +104,7 @@ pub mod chunk;
 pub mod double;
 pub mod epoch;
 mod error;
+pub mod eviction;
 pub mod explain;
 pub mod family;
 pub mod field_expiry;

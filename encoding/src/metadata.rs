@@ -31,6 +31,7 @@
 mod header;
 mod key_type;
 mod packed;
+mod weight;
 
 use bytes::Bytes;
 
@@ -39,6 +40,7 @@ pub(crate) use self::header::RowState;
 pub use self::key_type::KeyType;
 pub use self::packed::PackedScan;
 pub use self::packed::{Element, PackLimit, Packed};
+pub use self::weight::Weight;
 use crate::{
     chunk,
     error::DecodeError,

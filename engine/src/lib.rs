@@ -91,7 +91,7 @@ pub use engine::orphans::{OrphanGuard, OrphanStats};
 pub use engine::stats::{EngineStats, FamilyStats};
 pub use engine::{Durability, Engine};
 pub use neokv_encoding::family::Family;
-pub use observer::{LocalRows, Observer, Write};
+pub use observer::{Before, LocalRows, Observer, RowChange, Write};
 pub use read::budget::{ReadBudget, Tier};
 pub use read::budgeted_read::BudgetedRead;
 pub use read::cursor::{Cursor, Iter};

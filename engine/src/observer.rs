@@ -102,8 +102,32 @@ pub trait LocalRows {
     fn last_write(&self) -> u64;
 }
 
-/// Shows the family and key of each row of a write.
-pub(crate) type EachRow<'a> = &'a dyn Fn(&mut dyn FnMut(Family, &[u8]));
+/// Shows each row of a write.
+pub(crate) type EachRow<'a> = &'a dyn Fn(&mut dyn FnMut(&RowChange<'_>));
+
+/// A row that a write sets or deletes.
+#[derive(Clone, Copy, Debug)]
+pub struct RowChange<'a> {
+    /// Its column family.
+    pub family: Family,
+    /// Its key.
+    pub key: &'a [u8],
+    /// What it was before the write.
+    pub before: Before<'a>,
+    /// Its new value; `None` if the write deletes it.
+    pub after: Option<&'a [u8]>,
+}
+
+/// What a row was before a write, as far as the row cache knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Before<'a> {
+    /// It had this value.
+    Value(&'a [u8]),
+    /// It did not exist.
+    Absent,
+    /// It was not cached. Most new rows are such, and so are long ones.
+    Unknown,
+}
 
 /// One write, as an [`Observer`] sees it.
 pub struct Write<'a> {
@@ -117,6 +141,11 @@ pub struct Write<'a> {
 impl Write<'_> {
     /// Shows the family and key of each row that it sets or deletes.
     pub fn for_each_row(&self, mut show: impl FnMut(Family, &[u8])) {
+        (self.rows)(&mut |row| show(row.family, row.key));
+    }
+
+    /// The same, with the values.
+    pub fn for_each_change(&self, mut show: impl FnMut(&RowChange<'_>)) {
         (self.rows)(&mut show);
     }
 }

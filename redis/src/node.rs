@@ -21,6 +21,7 @@
 pub mod cleaner;
 pub(crate) mod deployment;
 pub(crate) mod directory;
+mod disk;
 mod error;
 mod greeting;
 mod health;
@@ -72,7 +73,7 @@ use crate::server::feed::{keeper, poller};
 use crate::server::routing::scope;
 use crate::server::spanning::sweeper;
 use crate::server::tracking::feeds;
-use crate::server::{Context, ContextSource, Ports, Server, Threads, report, search};
+use crate::server::{Context, ContextSource, Ports, Server, Threads, report, search, stored_bytes};
 use crate::state::facts::Facts;
 
 /// How often the node checks whether a Region has failed.
@@ -189,14 +190,7 @@ impl Node {
         let context = &self.context;
         let config = &context.settings.config;
         let tls = config.redis_tls_port.map(|_| tls::acceptor(config)).transpose()?;
-        let (store, guard) = (Arc::clone(&context.store), Arc::clone(&context.disk));
-        let measure = move || {
-            guard.note(store.engine().unwritten_bytes(), store.quorum_shortage());
-            store.engine().free_space().ok()
-        };
-        let watcher = Watcher::start(Arc::clone(&context.disk), measure)
-            .map_err(|source| NodeError::Runtime { what: "the disk space monitor", source })?;
-        self.disk_watcher = Some(watcher);
+        self.disk_watcher = Some(disk::watch(context)?);
         if let Some(address) = config.metrics_bind {
             // The programs have opened the endpoint already.
             if observe::address() != Some(address) {
@@ -215,6 +209,8 @@ impl Node {
         self.tasks.push(self.start_cleaner());
         let stop = || self.stop.subscribe();
         self.tasks.push(task::spawn(cleaner::run_touched(Arc::clone(context), stop())));
+        self.tasks.push(task::spawn(cleaner::evict::run(Arc::clone(context), stop())));
+        self.tasks.push(task::spawn(stored_bytes::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(feeds::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(park::watch_leaders(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(indexer::run(Arc::clone(context), stop())));

@@ -14,6 +14,7 @@
 //! | [`stats`], [`facts`] | counters, and what INFO tells |
 //! | [`scripts`] | cached and running scripts |
 //! | [`slots`] | sets of slots, and those that were led here lately |
+//! | [`maxmemory`] | the stored bytes of namespaces, their limits, and the use of their keys |
 //! | [`index_queue`] | the sorted sets that wait for a rank index |
 //! | [`services`] | all of these together |
 //! | [`host`] | the process as commands about the connection see it |
@@ -26,6 +27,7 @@ mod gate;
 pub mod host;
 pub(crate) mod index_queue;
 pub(crate) mod key_watches;
+pub(crate) mod maxmemory;
 pub mod observers;
 mod refusals;
 pub(crate) mod relays;

@@ -1,5 +1,6 @@
 //! Arguments of the commands that ask or change a live cluster.
 
+use neokv_encoding::eviction::Policy;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -252,6 +253,13 @@ pub struct PutNamespace {
     /// Maximum bytes per second (10mb, 1GiB), requests and replies combined; 0 means unlimited
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub bytes_per_second: Option<u64>,
+    /// Maximum size of its keys and values in the cluster (10gb); 0 means unlimited
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub maxmemory: Option<u64>,
+    /// Action at --maxmemory: refuse writes that add data, or evict keys
+    #[arg(long, value_name = "POLICY", ignore_case = true)]
+    #[arg(value_parser = Policy::ALL.map(|(name, _)| name))]
+    pub maxmemory_policy: Option<String>,
     /// Give the new namespace the keys that a removed one with its id has left
     #[arg(long)]
     pub reuse_keys: bool,

@@ -270,8 +270,8 @@ fn no_variable_means_two_things() {
          from-cert from-key from-password-file from-skip-hostname-check full-copy full-copy \
          in-place into-database keep keep-days keep-existing keep-existing keep-source-writable \
          keep-source-writable labels lost lost max-element-size max-pause max-pause \
-         max-spool-size max-wait merge min-regions name new-token preflight quiet-period replace \
-         replace replace \
+         max-spool-size max-wait maxmemory maxmemory-policy merge min-regions name new-token \
+         preflight quiet-period replace replace replace \
          replicas resume-writes reuse-keys scan skip-unsupported skip-unsupported split \
          split-size spool-dir \
          store-limit to to to-ca to-cert to-key to-password-file to-skip-hostname-check \

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use crate::bugs::{self, BUGS};
 use crate::catalog_bugs::CATALOG_BUGS;
 use crate::copy_bugs::COPY_BUGS;
+use crate::eviction_bugs::EVICTION_BUGS;
 use crate::feed_bugs::FEED_BUGS;
 use crate::pipeline_bugs::PIPELINE_BUGS;
 use crate::row_bugs::ROW_BUGS;
@@ -67,6 +68,7 @@ impl Runner {
             Mode::Spanning => Some("--spanning".into()),
             Mode::Search => Some("--search".into()),
             Mode::Pipelines => Some("--pipelines".into()),
+            Mode::Eviction => Some("--eviction".into()),
         };
         [Some(format!("--seed={seed}")), stores, mode, steps, only].into_iter().flatten().collect()
     }
@@ -152,6 +154,7 @@ pub fn find_bugs(part: &str) -> io::Result<bool> {
     let all = all.chain(SEARCH_BUGS.iter().map(|bug| (bug, Mode::Search)));
     let all = all.chain(FEED_BUGS.iter().map(|bug| (bug, Mode::Feed)));
     let all = all.chain(PIPELINE_BUGS.iter().map(|bug| (bug, Mode::Pipelines)));
+    let all = all.chain(EVICTION_BUGS.iter().map(|bug| (bug, Mode::Eviction)));
     for (bug, mode) in all.filter(|(bug, _)| bug.name.contains(part)) {
         let runner = Runner { bug: Some(bug.name), mode, ..Runner::default() };
         let (within, needs) = bug.seeds;

@@ -17,7 +17,7 @@
 //! | [`workloads`] | what is sent on the data path, and its checkers |
 //! | [`catalog`] | users and function libraries: their changes, and their checks |
 //! | [`faults`] | how the faults are carried out |
-//! | [`run`], [`bugs`], [`catalog_bugs`], [`copy_bugs`], [`feed_bugs`], [`pipeline_bugs`], [`row_bugs`], [`search_bugs`], [`spanning_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
+//! | [`run`], [`bugs`], [`catalog_bugs`], [`copy_bugs`], [`eviction_bugs`], [`feed_bugs`], [`pipeline_bugs`], [`row_bugs`], [`search_bugs`], [`spanning_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
 //!
 //! # A run
 //!
@@ -85,6 +85,7 @@
 //! | untagged | append without hash tags, outside cluster mode: requests span Regions, and race single writes |
 //! | search | a search on any store has every acknowledged write, no expired document and no half of a transaction within a slot; `FLAT` equals brute force |
 //! | pipelines | the reads, writes, transactions and scripts of a pipeline take effect in the order sent; outside cluster mode also across Regions |
+//! | eviction | a cache ends within `maxmemory`, and a key that has lost its deadline is never evicted |
 //! | deposed | a store that is cut off serves no old value, to a command, a transaction or a script |
 //! | feed | consumers that crash and resume get every acknowledged write once, in whole units, or a justified `CHANGESLOST`; replayed, every kind of effect gives the same keys |
 //!
@@ -96,7 +97,7 @@
 //! without hash tags. Steps of transactions are delayed and lost, and no lock may remain.
 //!
 //! 5% of the seeds also run `search`. With `--search` it is every seed's only workload. The
-//! same holds for `pipelines`, with 2.5% and `--pipelines`.
+//! same holds for `pipelines`, with 2.5% and `--pipelines`. `eviction` runs only with `--eviction`.
 //!
 //! # Marked places
 //!
@@ -126,7 +127,8 @@
 //! `dev/simulation/src/search_bugs.rs`. Those of the catalog are in
 //! `dev/simulation/src/catalog_bugs.rs`, and those of copied directories in
 //! `dev/simulation/src/copy_bugs.rs`. Those of pipelines are in
-//! `dev/simulation/src/pipeline_bugs.rs`.
+//! `dev/simulation/src/pipeline_bugs.rs`, and those of eviction in
+//! `dev/simulation/src/eviction_bugs.rs`.
 
 #[path = "../../../tests/src/async_client.rs"]
 mod async_client;
@@ -139,6 +141,7 @@ mod clock;
 mod copy_bugs;
 mod cut;
 mod disk;
+mod eviction_bugs;
 mod faults;
 mod feed_bugs;
 mod invariants;
@@ -208,6 +211,10 @@ struct Options {
     /// Test only mixed pipelines: every seed has their workload, half of them across Regions
     #[arg(long, conflicts_with_all = ["plain", "feed", "spanning", "search", "stores"])]
     pipelines: bool,
+    /// Test only eviction: every seed has a cache with a volatile policy, and half follow a plot
+    #[arg(long)]
+    #[arg(conflicts_with_all = ["plain", "feed", "spanning", "search", "pipelines", "stores"])]
+    eviction: bool,
     /// Run one seed. If it fails, find a small set of its faults that still does
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     seed: Option<u64>,
@@ -246,6 +253,7 @@ fn main() -> ExitCode {
         Options { spanning: true, .. } => Mode::Spanning,
         Options { search: true, .. } => Mode::Search,
         Options { pipelines: true, .. } => Mode::Pipelines,
+        Options { eviction: true, .. } => Mode::Eviction,
         _ => Mode::Full,
     };
     let runner = Runner { stores, bug: None, has_steps: options.json, mode };

@@ -6,6 +6,7 @@ use std::{fs, io};
 use crate::bugs::{BUGS, Bug, VARIABLE};
 use crate::catalog_bugs::CATALOG_BUGS;
 use crate::copy_bugs::COPY_BUGS;
+use crate::eviction_bugs::EVICTION_BUGS;
 use crate::feed_bugs::FEED_BUGS;
 use crate::pipeline_bugs::PIPELINE_BUGS;
 use crate::row_bugs::ROW_BUGS;
@@ -16,6 +17,7 @@ fn all() -> impl Iterator<Item = &'static Bug> {
     [BUGS, CATALOG_BUGS, COPY_BUGS, ROW_BUGS, SPANNING_BUGS, FEED_BUGS, SEARCH_BUGS, PIPELINE_BUGS]
         .into_iter()
         .flatten()
+        .chain(EVICTION_BUGS)
 }
 
 /// Puts every bug into the sources below `root`.

@@ -4,6 +4,7 @@
 //! (swarm testing). Everything is drawn before the run, so a run can leave some faults out.
 
 mod data_path;
+mod eviction;
 mod journal;
 mod pipelines;
 mod plots;
@@ -17,6 +18,7 @@ use fastrand::Rng;
 use neokv_engine::simulation::Place;
 
 pub use self::data_path::{DataPath, Workload};
+pub use self::eviction::MAXMEMORY;
 pub use self::plots::Plot;
 use crate::clock::Disk;
 
@@ -44,6 +46,8 @@ pub enum Mode {
     Search,
     /// Mixed pipelines as the only workload, on three stores.
     Pipelines,
+    /// A cache with a volatile policy as the only workload.
+    Eviction,
 }
 
 /// A cluster and what happens to it.
@@ -198,16 +202,22 @@ impl Scenario {
                 scenario.data_path.workloads.push(Workload::Pipelines);
             }
         }
-        match mode {
-            Mode::Full => scenario.draw_journal(rng),
-            Mode::Plain => {}
-            Mode::Search => scenario.draw_search(seed, rng),
-            Mode::Pipelines => scenario.draw_pipelines(seed, rng),
-            Mode::Feed => scenario.draw_feed(seed, rng),
-            Mode::Spanning => scenario.draw_spanning(seed, rng),
-        }
+        scenario.draw_mode(mode, seed, rng);
         scenario.faults.sort_by_key(|fault| fault.during.start);
         scenario
+    }
+
+    /// Adds what is particular to a mode.
+    fn draw_mode(&mut self, mode: Mode, seed: u64, rng: &mut Rng) {
+        match mode {
+            Mode::Full => self.draw_journal(rng),
+            Mode::Plain => {}
+            Mode::Search => self.draw_search(seed, rng),
+            Mode::Pipelines => self.draw_pipelines(seed, rng),
+            Mode::Eviction => self.draw_eviction(seed, rng),
+            Mode::Feed => self.draw_feed(seed, rng),
+            Mode::Spanning => self.draw_spanning(seed, rng),
+        }
     }
 
     /// The hosts of the stores.

@@ -95,3 +95,11 @@ fn an_empty_range_is_a_usage_error() {
     assert_eq!(output.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&output.stderr).contains("a range such as 0..1000"));
 }
+
+#[test]
+fn eviction_spares_keys_without_a_deadline_and_repeats() {
+    let [first, second] = [(); 2].map(|()| simulate("--eviction --seed 1 --trace"));
+    let printed = String::from_utf8_lossy(&first.stdout);
+    assert!(first.status.success() && first.stdout == second.stdout, "{printed}");
+    assert!(printed.contains("--maxmemory-policy volatile-"), "{printed}");
+}

@@ -59,6 +59,7 @@ impl From<ToolRequest> for Question {
                 (out.feed_now, out.is_anchored) = (Some(follows_time), is_anchored);
             }
             ToolRequest::FeedOldest(()) => out.feed_oldest = Some(()),
+            ToolRequest::ReportStoredBytes(()) => out.report_stored_bytes = Some(()),
         }
         Question::Journal(out.encode_to_vec().into())
     }
@@ -115,6 +116,7 @@ fn from_journal(bytes: Bytes) -> Option<ToolRequest> {
             ToolRequest::FeedNow(FeedNow { follows_time, is_anchored })
         }
         JournalQuestion { feed_oldest: Some(()), .. } => ToolRequest::FeedOldest(()),
+        JournalQuestion { report_stored_bytes: Some(()), .. } => ToolRequest::ReportStoredBytes(()),
         _ => return None,
     })
 }
@@ -184,6 +186,7 @@ mod tests {
         check(ToolRequest::HoldCommits(0), journal(b"\x80\x02\x00"));
         check(ToolRequest::ResumeCommits(()), journal(b"\x8a\x02\x00"));
         check(ToolRequest::ReportLocks(()), journal(b"\x92\x02\x00"));
+        check(ToolRequest::ReportStoredBytes(()), journal(b"\x82\x03\x00"));
 
         let read = ReadFeed { after: "5-0".into(), seen: vec!["4-1".into()], wait_ms: 9 };
         check(ToolRequest::ReadFeed(read), journal(b"\x0a\x035-0\x20\x09\x2a\x034-1"));

@@ -45,6 +45,7 @@ fn records() -> Vec<(Name, Kind, &'static str)> {
         token_sha256: vec![9; 4].into(),
         commands_per_second: 7,
         bytes_per_second: 8,
+        ..Default::default()
     };
     let server = proto::Server { address: "h:3".into(), replaces: 3 };
     vec![

@@ -90,7 +90,7 @@ use neokv_encoding::family::Family;
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::base::range::{Direction, KeyRange};
-use crate::observer::{Observers, Write};
+use crate::observer::{Observers, RowChange, Write};
 use crate::rocks::families;
 use crate::rows::key_counts::KeyCounts;
 use crate::rows::readers::{ReaderTicket, Readers};
@@ -400,7 +400,7 @@ impl RowTable {
         if order.dirty_bytes > self.dirty_trigger() {
             self.triggered.notify_one();
         }
-        let rows = |show: &mut dyn FnMut(Family, &[u8])| self.each_key(batches, show);
+        let rows = |show: &mut dyn FnMut(&RowChange<'_>)| self.each_change(batches, show);
         let write = Write { number: at, ranges: &[], rows: &rows };
         self.observers.announce(&write, || self.publish(&mut order, at));
         drop(key_counts);
@@ -416,10 +416,13 @@ impl RowTable {
         self.published.store(at, Ordering::Release);
     }
 
-    /// Shows the family and key of each row of some batches.
-    fn each_key(&self, batches: &[Pending], show: &mut dyn FnMut(Family, &[u8])) {
+    /// Shows each row of some batches that are not published yet.
+    fn each_change(&self, batches: &[Pending], show: &mut dyn FnMut(&RowChange<'_>)) {
         for pending in batches {
-            self.each_pending(pending, |family, key, _| show(family, key));
+            self.shards.at_places(pending.places(), |shard, place| {
+                let row = shard.at(place.at).expect("a row stays while a batch writes it");
+                show(&row.change());
+            });
         }
     }
 

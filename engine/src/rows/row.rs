@@ -12,6 +12,7 @@ use neokv_encoding::family::Family;
 use super::body::{Body, Value};
 use super::needed::Needed;
 use super::page::Seen;
+use crate::observer::{Before, RowChange};
 
 /// Bytes that an older version takes besides its bytes, about.
 const VERSION: usize = 48;
@@ -307,6 +308,18 @@ impl Row {
     #[inline]
     pub(crate) fn as_of(&self, at: u64) -> Option<Found> {
         self.see_as_of(at).map(Found::of)
+    }
+
+    /// What its newest version changes.
+    #[inline]
+    pub(crate) fn change(&self) -> RowChange<'_> {
+        let before = match self.older().next() {
+            Some(older) if older.exists => Before::Value(older.body.value()),
+            Some(_) => Before::Absent,
+            None => Before::Unknown,
+        };
+        let after = self.marks.has(Marks::EXISTS).then(|| self.body.value());
+        RowChange { family: self.family, key: self.key(), before, after }
     }
 
     /// Whether its newest version is after a write, and not of this batch.

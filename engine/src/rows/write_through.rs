@@ -17,7 +17,7 @@ use super::sorted::Behind;
 use super::{Order, Place, RowTable};
 use crate::base::error::{EngineError, Result};
 use crate::base::range::{FamilyRanges, KeyRange};
-use crate::observer::Write;
+use crate::observer::{Before, RowChange, Write};
 use crate::rows::readers::Readers;
 use crate::simulation;
 
@@ -68,9 +68,12 @@ impl RowTable {
         let no_read_opens = self.gate.write();
         let at = order.last + 1;
         self.through.store(at, Ordering::SeqCst);
-        let rows = |show: &mut dyn FnMut(Family, &[u8])| {
-            self.each_key(batches, show);
-            changed.rows.iter().for_each(|(family, key, _)| show(*family, key));
+        let rows = |show: &mut dyn FnMut(&RowChange<'_>)| {
+            self.each_change(batches, show);
+            for (family, key, value) in &changed.rows {
+                let after = value.as_deref();
+                show(&RowChange { family: *family, key, before: Before::Unknown, after });
+            }
         };
         // The closed gate keeps every later snapshot from missing the write.
         self.observers.announce(&Write { number: at, ranges: &changed.ranges, rows: &rows }, || ());

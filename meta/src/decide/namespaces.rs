@@ -5,10 +5,12 @@
 
 use std::ops::Range;
 
+use neokv_encoding::eviction::Policy;
+use neokv_encoding::level;
 use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
 
-use super::{Refusal, catalog, restore};
+use super::{Refusal, catalog, levels, restore};
 use crate::records::Draft;
 
 /// Bytes of a SHA-256 sum.
@@ -25,8 +27,8 @@ pub const DATABASE_IDS: Range<u32> = (1 << 24)..(1 << 28);
 ///
 /// # Errors
 ///
-/// Its name or token is missing, wrong, or another namespace's, or a new id is reserved for
-/// databases.
+/// Its name or token is missing, wrong, or another namespace's, a new id is reserved for
+/// databases, or its limit on stored bytes is not allowed.
 pub fn put(draft: &mut Draft<'_>, id: u32, mut namespace: proto::Namespace) -> Result<(), Refusal> {
     // A backup may hold a namespace that got such an id from an earlier release.
     if DATABASE_IDS.contains(&id)
@@ -45,6 +47,7 @@ pub fn put(draft: &mut Draft<'_>, id: u32, mut namespace: proto::Namespace) -> R
         namespace.token_sha256 =
             known.map(|(_, known)| known.token_sha256.clone()).unwrap_or_default();
     }
+    check_maxmemory(draft, id, &namespace)?;
     let name = &namespace.name;
     if name.is_empty() || name.len() > LONGEST_NAME || name.chars().any(char::is_control) {
         return Err(format!("a namespace name must be 1 to {LONGEST_NAME} printable bytes"));
@@ -63,6 +66,31 @@ pub fn put(draft: &mut Draft<'_>, id: u32, mut namespace: proto::Namespace) -> R
         }
     }
     draft.put(Name::Namespace(id), Kind::Namespace(namespace));
+    Ok(())
+}
+
+fn check_maxmemory(
+    draft: &Draft<'_>,
+    id: u32,
+    namespace: &proto::Namespace,
+) -> Result<(), Refusal> {
+    let policy = &namespace.maxmemory_policy;
+    if namespace.maxmemory == 0 && policy.is_empty() {
+        return Ok(());
+    }
+    if id == 0 {
+        return Err("set the limit of namespace 0 with CONFIG SET maxmemory, or with the option \
+                    --maxmemory of the stores"
+            .into());
+    }
+    // The preflight of a restore decides on a copy without the cluster's record.
+    let has_level = draft.records().cluster().is_some();
+    if has_level && levels::active(draft.records()) < level::EVICTION {
+        return Err(format!("maxmemory and its policy require format level {}", level::EVICTION));
+    }
+    if !policy.is_empty() && Policy::from_name(policy).is_none() {
+        return Err(format!("{policy:?} is not a maxmemory policy"));
+    }
     Ok(())
 }
 

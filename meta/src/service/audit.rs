@@ -3,6 +3,8 @@
 use std::fmt::Display;
 
 use neokv_encoding::audit::{Actor, Record};
+use neokv_encoding::eviction::Policy;
+use neokv_encoding::meta::proto::Namespace;
 use neokv_raftstore::transport::grpc::caller_fingerprint;
 use tonic::Request;
 
@@ -106,14 +108,20 @@ fn namespace(put: &api::PutNamespace, before: &Records) -> String {
     let keeps_token = new.token_sha256.is_empty()
         || old.is_some_and(|(_, old)| old.token_sha256 == new.token_sha256);
     let limit = |limit: u64| if limit == 0 { "unlimited".into() } else { limit.to_string() };
-    format!(
+    let mut text = format!(
         "namespace {} ({}): {} token, commands/s {}, bytes/s {}",
         put.id,
         new.name,
         if keeps_token { "same" } else { "new" },
         limit(new.commands_per_second),
         limit(new.bytes_per_second)
-    )
+    );
+    let has_maxmemory = |it: &Namespace| it.maxmemory != 0 || !it.maxmemory_policy.is_empty();
+    if has_maxmemory(&new) || old.is_some_and(|(_, old)| has_maxmemory(old)) {
+        let policy = Policy::from_name(&new.maxmemory_policy).unwrap_or_default();
+        text += &format!(", maxmemory {} with {policy}", limit(new.maxmemory));
+    }
+    text
 }
 
 fn settings(asked: &api::ChangeSettings) -> String {

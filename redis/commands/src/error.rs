@@ -173,7 +173,7 @@ impl CommandError {
     }
 
     /// The refusal of a command or option that the active format level lacks.
-    pub(crate) fn below_level(name: &str, needed: u32, active: u32) -> CommandError {
+    pub fn below_level(name: &str, needed: u32, active: u32) -> CommandError {
         CommandError::unsupported(format!(
             "ERR '{name}' needs format level {needed}, and the active level is {active}; finish \
              the upgrade with neoctl meta level"

@@ -403,7 +403,7 @@ mod tests {
             name: "n3".into(),
             token_sha256: Sha256::digest("blue").to_vec().into(),
             commands_per_second: 5,
-            bytes_per_second: 0,
+            ..Default::default()
         };
         assert_eq!(Namespace::from_record(3, &record), Some(namespace(3, "blue", 5)));
         record.token_sha256 = vec![1; 31].into();

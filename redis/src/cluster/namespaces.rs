@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use neokv_encoding::eviction::Policy;
 use neokv_meta::api;
 use tokio::sync::watch;
 
@@ -16,6 +17,7 @@ use super::kept::KeptFile;
 use crate::access::schema::{Namespace, OPEN_NAMESPACE, Schema, TokenSum};
 use crate::clients::Unblock;
 use crate::server::Context;
+use crate::state::maxmemory::limit::Setting;
 
 /// Name of the file in the data directory.
 pub const FILE: &str = "namespaces";
@@ -124,6 +126,7 @@ impl NamespaceTable {
             })
         });
         self.context.schema.learn(known);
+        self.context.services.maxmemory.set_tenants(maxmemory_of(&message));
         self.context.schema.set_loading(!message.restoring.is_empty());
         if !message.restoring.is_empty() {
             // Restored rows wake nobody, so a blocked client would wait beside a full list.
@@ -184,6 +187,17 @@ impl NamespaceTable {
         // The sender is in `self`.
         let _known = version.wait_for(Option::is_some).await;
     }
+}
+
+/// The limits on stored bytes, by namespace.
+fn maxmemory_of(message: &api::Namespaces) -> BTreeMap<u32, Setting> {
+    let setting = |known: &api::KnownNamespace| {
+        let record = known.namespace.as_ref()?;
+        // A policy of a later release must not delete keys by another rule.
+        let policy = Policy::from_name(&record.maxmemory_policy).unwrap_or(Policy::NoEviction);
+        Some((known.id, Setting { bytes: record.maxmemory, policy }))
+    };
+    message.namespaces.iter().filter_map(setting).collect()
 }
 
 /// Keeps new tenants out, and still revokes old tokens. Only the catalog says where a tenant's

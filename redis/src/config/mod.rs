@@ -22,7 +22,7 @@
 //! Two programs read the table, `neokv` and `neostore`; [`Program`] says what differs. The code
 //! that finds and prints values is in `neokv_options`, and serves `neometa` too.
 //!
-//! Only `notify-keyspace-events` can change while the server runs. Of the other options, CONFIG SET
+//! A few options, such as `maxmemory`, can change while the server runs. Of the others, CONFIG SET
 //! accepts the present value only: a restart is quick, and a changed value would not survive it.
 //! What Redis has and this server has not is in [`parameters`](PARAMETERS).
 

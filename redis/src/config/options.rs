@@ -161,6 +161,16 @@ const SOCKET_MODES: &[Choice] = &[
     ("770", "its group too"),
     ("777", "everybody"),
 ];
+const POLICIES: &[Choice] = &[
+    ("noeviction", "refuse writes that add data, with OOM"),
+    ("allkeys-lru", "evict the least recently used keys"),
+    ("allkeys-lfu", "evict the least frequently used keys"),
+    ("allkeys-random", "evict any keys"),
+    ("volatile-lru", "evict the least recently used keys that have a TTL"),
+    ("volatile-lfu", "evict the least frequently used keys that have a TTL"),
+    ("volatile-random", "evict any keys that have a TTL"),
+    ("volatile-ttl", "evict the keys with the shortest TTL"),
+];
 const LOG_FORMAT: &[Choice] =
     &[("text", "human-readable lines"), ("json", "one JSON object per line")];
 const LOG_LEVEL: &[Choice] =
@@ -311,6 +321,13 @@ options! {
     memory: u64 = "memory", Limits, Bytes { min: 0, max: 65_536 * GIB }, "0", "memory",
         "Memory budget for caches, write buffers and queues, excluding client buffers. Memory \
          options left at 0 are sized from it. 0 uses 50% of the memory available to the process.";
+    maxmemory: u64 = "maxmemory", Limits, Bytes { min: 0, max: 1 << 60 }, "0", "maxmemory",
+        "Maximum size of the default namespace's keys and values on disk, in the whole cluster. It \
+         does not limit the process; see --memory. 0 is unlimited. Use the same value on all \
+         stores. A value from CONFIG SET overrides it, also after restarts.";
+    maxmemory_policy: &'static str = "maxmemory-policy", Limits, Word(POLICIES), "noeviction",
+        "maxmemory-policy",
+        "Action at --maxmemory. A value from CONFIG SET overrides it, also after restarts.";
     write_timeout: Duration = "write-timeout", Limits,
         Time { unit: Milliseconds, min: 100, max: 3_600_000 }, "4000ms", "write-timeout",
         "Maximum time that a write waits for a quorum, in milliseconds, plus 1s per 8 MiB \

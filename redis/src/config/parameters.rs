@@ -6,7 +6,7 @@
 //! | kind | CONFIG SET takes | example |
 //! | --- | --- | --- |
 //! | tuning | any value that Redis would take | `hash-max-listpack-entries`: no such encoding |
-//! | fixed | the value that describes this server | `maxmemory 0`: nothing is ever evicted |
+//! | fixed | the value that describes this server | `appendonly yes`: every write is logged |
 //! | fixed | that one, and one more | `databases 16`, or 1 as in cluster mode |
 //!
 //! Of the tuning parameters, those that `command::admin::apply_parameters` reads take effect. The
@@ -16,8 +16,8 @@
 //!
 //! ```text
 //! CONFIG SET hash-max-listpack-entries 1000    OK
-//! CONFIG SET maxmemory-policy noeviction       OK
-//! CONFIG SET maxmemory-policy allkeys-lru      ERR … keys are never evicted
+//! CONFIG SET appendonly yes                    OK
+//! CONFIG SET appendonly no                     ERR … every write is logged
 //! ```
 
 use std::collections::BTreeMap;
@@ -113,12 +113,8 @@ parameters! {
     "lfu-log-factor", Number(0, INT), "10";
     "list-compress-depth", Number(0, INT), "0";
     "list-max-listpack-size" or "list-max-ziplist-size", Number(-INT - 1, INT), "-2";
-    "maxmemory",
-        Fixed("data is stored on disk; limit memory with --memory or --block-cache"), "0";
     "maxmemory-clients", Fixed("use --client-output-buffer-limit instead"), "0";
     "maxmemory-eviction-tenacity", Number(0, 100), "10";
-    "maxmemory-policy",
-        Fixed("keys are never evicted; writes are rejected when the disk is full"), "noeviction";
     "maxmemory-samples", Number(1, INT), "5";
     "min-replicas-to-write" or "min-slaves-to-write",
         Fixed("every write is acknowledged by a quorum of replicas"), "0";
@@ -261,7 +257,6 @@ mod tests {
             ("cluster-require-full-coverage", "yes"),
             ("slowlog-log-slower-than", "10000"),
             ("slowlog-max-len", "128"),
-            ("maxmemory", "0"),
             ("hz", "10"),
         ] {
             let parameter = Parameter::of(name.as_bytes()).expect(name);

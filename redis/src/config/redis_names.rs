@@ -1,7 +1,7 @@
 //! Hints for users who give the name of a Redis option: `appendfsync` is `--sync` here.
 //!
-//! The names are not accepted as aliases, because few of them mean the same. `maxmemory`, for
-//! example, makes Redis evict keys, while `--memory` only sizes caches.
+//! The names are not accepted as aliases, because few of them mean the same. `save`, for
+//! example, makes Redis write snapshots, while `--sync` says when the log is synced.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
@@ -24,9 +24,6 @@ pub(super) fn hint(program: Program, name: &str) -> Option<String> {
             Some(sync) => format!("every write is logged, and {sync} sets the fsync policy"),
             None => "neostore logs and fsyncs every write; remove this setting".to_owned(),
         },
-        "maxmemory" | "maxmemory-policy" => {
-            format!("keys are never evicted, and {} limits the caches", instead("memory")?)
-        }
         "maxmemory-clients" => format!("use {}", instead("client-output-buffer-limit")?),
         "client-query-buffer-limit" => format!("use {}", instead("proto-max-bulk-len")?),
         "tls-auth-clients" => format!("use {}", instead("redis-tls-ca")?),

@@ -310,7 +310,6 @@ fn the_option_names_of_redis_point_to_ours() {
         ("appendfsync", "--sync (storage.sync in the file)"),
         ("appendonly", "--sync"),
         ("save", "--sync"),
-        ("maxmemory", "--memory (limits.memory in the file)"),
         ("loglevel", "--log-level"),
         ("tls-cert-file", "--redis-tls-cert"),
         ("hz", "no equivalent"),

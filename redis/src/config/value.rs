@@ -233,6 +233,8 @@ impl OptionKind {
             OptionKind::Count { .. } => "N".into(),
             OptionKind::Bytes { .. } => "SIZE".into(),
             OptionKind::Time { .. } => "TIME".into(),
+            // So many would not fit a line. The description lists them.
+            OptionKind::Word(choices) if choices.len() > 5 => "NAME".into(),
             OptionKind::Word(choices) => {
                 choices.iter().map(|(word, _)| *word).collect::<Vec<_>>().join("|")
             }

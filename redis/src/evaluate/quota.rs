@@ -22,7 +22,8 @@ const SCRIPT_OVERHEAD: Duration = Duration::from_micros(170);
 
 /// Whether a request must be evaluated so that its time is known.
 pub(super) fn needs_meter(tenants: &Tenants, request: &LogCommand) -> bool {
-    may_take_long(request) && namespace(request).is_some_and(|it| tenants.quota(it).is_some())
+    may_take_long(request)
+        && request.stored_namespace().is_some_and(|it| tenants.quota(it).is_some())
 }
 
 /// Starts the meter for a request. The error refuses it: the requests before it have used up its
@@ -33,7 +34,7 @@ pub(super) fn begin(
     request: &LogCommand,
     is_rerun: bool,
 ) -> Result<Option<Meter>, CommandError> {
-    let Some(namespace) = namespace(request).filter(|_| tenants.has_quotas()) else {
+    let Some(namespace) = request.stored_namespace().filter(|_| tenants.has_quotas()) else {
         return Ok(None);
     };
     // A waiter is submitted again after a failover, and was admitted long ago.
@@ -63,14 +64,4 @@ fn may_take_long(request: &LogCommand) -> bool {
     let is_short =
         |it: &Command| it.has(Flag::Fast) || (it.is_write() && it.group == CommandGroup::String);
     !request.calls().all(|(command, _)| is_short(command))
-}
-
-/// The stored namespace of a client's request.
-fn namespace(request: &LogCommand) -> Option<u32> {
-    match request {
-        LogCommand::Client { namespace, .. } => Some(*namespace),
-        LogCommand::Transaction(it) => it.statements.first().map(|it| it.namespace),
-        LogCommand::Blocking { statement, .. } => Some(statement.namespace),
-        LogCommand::Purge { .. } | LogCommand::Restore(_) => None,
-    }
 }

@@ -305,6 +305,10 @@ impl<'e> Run<'e> {
             unlocked.inspect_err(|error| self.note_obstacle(error))?;
         }
         self.note_read(statement);
+        if !is_write && self.evaluator.services.maxmemory.has_limits() {
+            let Statement { namespace, command, args } = statement;
+            self.evaluator.services.touch(*namespace, command, args);
+        }
         let result = match self.budget {
             Some(budget) => self.read_within(statement, budget),
             None => self.metered(&mut again, |run| run.run_and_notify(statement)),

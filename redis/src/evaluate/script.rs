@@ -273,8 +273,12 @@ impl Calls<'_, '_> {
         Ok(reply)
     }
 
-    /// Refuses a call for which the disk lacks space. Returns the least shortage that would.
+    /// Refuses a call for which the namespace or the disk lacks space. Returns the least shortage
+    /// of the disk that would.
     fn check_space(&mut self, command: &Command) -> Result<Option<Shortage>, CommandError> {
+        if self.needs_space && command.has(Flag::DenyOom) {
+            self.run.evaluator.services.maxmemory.check(self.namespace)?;
+        }
         // As in Redis, a script that has begun to write goes on. But it must leave room for
         // deletes, so in the end it is undone as a whole.
         let refused_from = command

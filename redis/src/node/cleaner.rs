@@ -1,4 +1,4 @@
-//! The background removal of expired keys and hash fields.
+//! The background removal of expired keys and hash fields. [`evict`] removes live keys likewise.
 //!
 //! Reads hide such keys at once; the cleaner gives their space back. It works on the leader of each
 //! Region, in two steps, so that every replica removes the same keys at the same place of its
@@ -23,7 +23,9 @@
 //! Hashes with more expired fields than one purge takes are finished during those pauses, so they
 //! neither wait for the scan to come round again nor hold it up. The batch grows under load.
 
+pub(crate) mod evict;
 mod pace;
+mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -380,24 +382,32 @@ impl Purge {
             let purge = |keys: &[ExpiredKey]| LogCommand::Purge { namespace, keys: keys.to_vec() };
             commands.extend(keys.chunks(BATCH).map(purge));
         }
-        if store.read_pool().loads_in_advance() {
-            let add = |plan: &mut Plan<'_>| commands.iter().for_each(|it| add_request(plan, it));
-            let request = LoadRequest::of_store(region.now_ms(), PROPOSAL);
-            if store.loader().load(request, add).await.is_err() {
-                return Vec::new();
-            }
+        propose(store, &region, self.epoch, commands).await
+    }
+}
+
+/// Proposes deletes; returns the outcomes, or none if they are not known.
+async fn propose(
+    store: &Store<RedisMachine>,
+    region: &Region<RedisMachine>,
+    epoch: Epoch,
+    commands: Vec<LogCommand>,
+) -> Vec<Done<LogCommand, Reply>> {
+    if store.read_pool().loads_in_advance() {
+        let add = |plan: &mut Plan<'_>| commands.iter().for_each(|it| add_request(plan, it));
+        let request = LoadRequest::of_store(region.now_ms(), PROPOSAL);
+        if store.loader().load(request, add).await.is_err() {
+            return Vec::new();
         }
-        let proposed = tokio::time::timeout(PROPOSAL, region.propose(self.epoch, commands)).await;
-        match proposed {
-            Ok(Ok(outcomes)) => outcomes,
-            Ok(Err(error)) => {
-                tracing::debug!(region = region.id(), %error, "failed to delete expired keys; will \
-                    retry");
-                Vec::new()
-            }
-            // Entries in the log are applied all the same.
-            Err(_) => Vec::new(),
+    }
+    match tokio::time::timeout(PROPOSAL, region.propose(epoch, commands)).await {
+        Ok(Ok(outcomes)) => outcomes,
+        Ok(Err(error)) => {
+            tracing::debug!(region = region.id(), %error, "failed to delete keys; will retry");
+            Vec::new()
         }
+        // Entries in the log are applied all the same.
+        Err(_) => Vec::new(),
     }
 }
 

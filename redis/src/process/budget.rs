@@ -78,6 +78,8 @@ pub(crate) struct Shares {
     pub(crate) tracking: usize,
     /// The pages of the change feed.
     pub(crate) feed: usize,
+    /// What eviction knows of the use of keys.
+    pub(crate) accesses: usize,
     /// The cache of vector graphs.
     pub(crate) graphs: usize,
     /// What all searches keep until their replies are made, and their cursors.
@@ -113,6 +115,7 @@ impl Shares {
             outbox: (memory / 10).min(64 * MIB),
             watches: memory / 20,
             tracking: memory / 20,
+            accesses: memory / 16,
             graphs: memory / 16,
             searches: memory / 4,
             feed: (memory / 50).min(32 * MIB),

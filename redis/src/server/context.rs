@@ -40,6 +40,7 @@ use crate::state::admin::Admin;
 use crate::state::changed_keys::ChangedKeys;
 use crate::state::feed::Feed;
 use crate::state::key_watches::KeyWatches;
+use crate::state::maxmemory::Maxmemory;
 use crate::state::observers::Observers;
 use crate::state::scripts::Scripts;
 use crate::state::search::{self, Indexes};
@@ -264,9 +265,11 @@ fn services(source: &ContextSource, schema: &Schema, shares: &Shares) -> Service
         tracking: Tracking::new(store.changes(), schema.databases(), shares.tracking),
         feed: Arc::new(Feed::new(shares.feed)),
         indexes: Indexes::new(shares),
+        maxmemory: Arc::new(Maxmemory::new(schema.databases(), shares.accesses)),
         ..Services::default()
     };
     services.feed.configure_from(&settings.config);
+    services.maxmemory.configure_from(&settings.config);
     // Loading the options has checked the letters.
     let events = EventClasses::parse(&settings.config.notify_keyspace_events);
     services.events.set(events.unwrap_or_default());

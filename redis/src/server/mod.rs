@@ -60,6 +60,7 @@
 //! | [`remote`] | running a command on the store that leads the Region |
 //! | `context`, [`host`], [`report`] | what all connections share, and what commands see of it |
 //! | [`expiring`] | how many keys expire, for the report |
+//! | [`stored_bytes`] | how many bytes each namespace stores, for the report and `maxmemory` |
 //!
 //! [`writes`]: execution::writes
 //! [`buffers`]: connection::buffers
@@ -84,6 +85,7 @@ mod responder;
 pub mod routing;
 pub(crate) mod search;
 pub(crate) mod spanning;
+pub(crate) mod stored_bytes;
 #[cfg(test)]
 mod tests;
 pub mod tools;

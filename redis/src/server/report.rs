@@ -11,9 +11,9 @@ use neokv_encoding::slot_stats::SlotStats;
 use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read};
 use neokv_raftstore::Status;
 
-use super::Context;
 use super::expiring::Counted;
 use super::routing::scope;
+use super::{Context, stored_bytes};
 use crate::access::schema::OPEN_NAMESPACE;
 use crate::clients::pubsub::ChannelKind;
 use crate::command::declare::Flag;
@@ -60,6 +60,7 @@ pub(crate) fn facts_without_keys(context: &Context, namespace: Option<u32>) -> F
         server: server(context, namespace),
         raft: raft(context),
         expires: ExpiryFacts::default(),
+        stored: stored_bytes::facts(context, namespace),
         engine,
         keys: 0,
     }
@@ -183,6 +184,7 @@ fn server(context: &Context, namespace: Option<u32>) -> ServerFacts {
         output_bytes: totals.output_bytes,
         error_replies: totals.errors.values().sum(),
         expired_keys: totals.expired_keys,
+        evicted_keys: totals.evicted_keys,
         command_stats,
         error_stats: totals.errors.into_iter().collect(),
     }

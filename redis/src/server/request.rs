@@ -41,14 +41,15 @@ impl Access {
 
 impl Origin {
     /// For a request that the leader itself must answer, and not a follower or another store.
-    pub(crate) fn direct(namespace: u32, protocol: Protocol) -> Origin {
-        Origin { namespace, protocol, is_proxied: false, is_readonly: false }
+    pub(crate) const fn direct(namespace: u32, protocol: Protocol) -> Origin {
+        Origin { namespace, protocol, is_proxied: false, is_readonly: false, is_essential: false }
     }
 
     /// Describes a client to the leaders of Regions.
     #[inline]
     pub(crate) fn of(context: &Context, session: &Session) -> Origin {
         Origin {
+            is_essential: false,
             namespace: context.keyspace(session),
             protocol: session.protocol,
             is_proxied: context.proxy,

@@ -11,6 +11,7 @@ mod fields;
 mod groups;
 mod keyspace;
 mod locks;
+mod maxmemory;
 mod nested;
 mod newer;
 mod observed;

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use neokv_encoding::eviction::Policy;
 use neokv_engine::EngineStats;
 
 use crate::process::disk::DiskFacts;
@@ -36,6 +37,24 @@ pub struct Facts {
     pub keys: u64,
     /// Keys with an expiry.
     pub expires: ExpiryFacts,
+    /// Bytes of keys and values.
+    pub stored: StoredFacts,
+}
+
+/// For INFO, the stored bytes of one namespace in the whole cluster. For the metrics, those of all
+/// replicas here.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StoredFacts {
+    /// How many.
+    pub bytes: u64,
+    /// False if some keys were not measured yet.
+    pub is_complete: bool,
+    /// The namespace's limit; 0 for none.
+    pub limit: u64,
+    /// What happens at that limit.
+    pub policy: Policy,
+    /// Of the namespaces with a limit and without eviction: how full the fullest one is.
+    pub fullest_percent: u64,
 }
 
 /// What INFO tells a client besides the [`Facts`].
@@ -145,6 +164,8 @@ pub struct ServerFacts {
     pub error_replies: u64,
     /// Expired keys that the cleaner removed.
     pub expired_keys: u64,
+    /// Keys that were evicted.
+    pub evicted_keys: u64,
     /// Calls per command. INFO leaves out those that were never called.
     pub command_stats: Vec<CommandCount>,
     /// Error replies by code.

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use neokv_commands::command::Handler;
 use neokv_commands::command::declare::Role;
+use neokv_commands::command::declare::keys::keys;
 use neokv_commands::command::import::{Inner, inner_commands};
+use neokv_commands::command::{Command, Handler};
 use neokv_raftstore::ActiveLevel;
 
 use super::scripts::Scripts;
@@ -27,6 +28,7 @@ use crate::session::tracking::Tracking;
 use crate::state::admin::Admin;
 use crate::state::feed::Feed;
 use crate::state::gate::Gate;
+use crate::state::maxmemory::Maxmemory;
 use crate::state::refusals::Refusals;
 use crate::state::relays::Relays;
 use crate::state::search::Indexes;
@@ -61,6 +63,7 @@ pub struct Services {
     pub(crate) tenants: Arc<Tenants>,
     pub(crate) tracking: Arc<Tracking>,
     pub(crate) feed: Arc<Feed>,
+    pub(crate) maxmemory: Arc<Maxmemory>,
     pub(crate) relays: Relays,
     pub(crate) indexes: Indexes,
     pub(crate) search_pins: Pins,
@@ -107,6 +110,13 @@ impl Services {
     #[inline]
     pub(crate) fn feed(&self) -> &Arc<Feed> {
         &self.feed
+    }
+
+    /// Notes for eviction that a read in a stored namespace has used its keys.
+    pub(crate) fn touch(&self, stored: u32, command: &Command, args: &[Bytes]) {
+        if !command.is(Role::NoTouch) {
+            self.maxmemory.touch(stored, keys(command.keys, args));
+        }
     }
 
     /// Whether writes send keyspace notifications.

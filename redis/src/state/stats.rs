@@ -40,6 +40,8 @@ pub struct ServerStats {
     pub output_bytes: AtomicU64,
     /// Expired keys that were removed.
     pub expired_keys: AtomicU64,
+    /// Keys that this node has evicted.
+    pub evicted_keys: AtomicU64,
     /// Connections closed because their client did not read.
     pub output_limit_closed: AtomicU64,
     /// Commands by the duration of their pipeline batch, whose replies are sent together. It is
@@ -66,6 +68,7 @@ pub(crate) struct Totals {
     pub(crate) input_bytes: u64,
     pub(crate) output_bytes: u64,
     pub(crate) expired_keys: u64,
+    pub(crate) evicted_keys: u64,
     pub(crate) expired_fields: u64,
     /// Of every command, by its position: calls, nanoseconds, rejected and failed calls.
     commands: Vec<[u64; 4]>,
@@ -127,6 +130,7 @@ impl ServerStats {
             input_bytes: AtomicU64::new(0),
             output_bytes: AtomicU64::new(0),
             expired_keys: AtomicU64::new(0),
+            evicted_keys: AtomicU64::new(0),
             output_limit_closed: AtomicU64::new(0),
             latency: Histogram::default(),
             rates: Rates::default(),
@@ -253,6 +257,7 @@ impl ServerStats {
             (&mut totals.input_bytes, &self.input_bytes),
             (&mut totals.output_bytes, &self.output_bytes),
             (&mut totals.expired_keys, &self.expired_keys),
+            (&mut totals.evicted_keys, &self.evicted_keys),
             (&mut totals.expired_fields, &crate::keyspace::EXPIRED_FIELDS),
         ];
         let commands = totals.commands.iter_mut().zip(&self.commands).flat_map(|(sums, row)| {

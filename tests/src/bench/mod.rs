@@ -26,6 +26,7 @@
 //! | `keys` | writes over many keys, with CPU time, memory and disk, beside the same |
 //! | `json` | a path of JSON documents, beside Kvrocks |
 //! | `bloom` | Bloom filters, beside Kvrocks |
+//! | [`cache`] | the hit rates of eviction beside Redis, and a large cache beside a queue |
 //! | `journal` | the change journal, its feed, and the tools that follow it |
 //! | [`cluster`] | a cluster beside etcd |
 //! | [`cost`] | instructions and other counts that repeat |
@@ -35,6 +36,7 @@ mod applications;
 pub mod arguments;
 mod backup;
 mod bloom;
+pub mod cache;
 mod clients;
 pub mod cluster;
 mod collections;

@@ -10,8 +10,8 @@ use super::arguments::{names, positive, scale, time};
 use super::cluster::elastic::MEASURES;
 use super::cluster::{grown, spanning};
 use super::{
-    Size, applications, backup, bloom, cluster, collections, cost, disk, journal, json, keys,
-    loading, peers, proportion, queues, ranks, shared, sustained, sweep, tenants,
+    Size, applications, backup, bloom, cache, cluster, collections, cost, disk, journal, json,
+    keys, loading, peers, proportion, queues, ranks, shared, sustained, sweep, tenants,
 };
 use crate::cluster::relay::parse_rtt;
 use crate::process::prefer_programs_in;
@@ -194,6 +194,8 @@ const BENCHMARKS: &[Benchmark] = &[
     always("backup", |it| backup::measure(it.neokv, it.size.scale, print)),
     if_named("json", |it| json::measure(it.neokv, it.size, print)),
     if_named("bloom", |it| bloom::measure(it.neokv, it.size, print)),
+    if_named("cache", |it| cache::hit_rates(it.neokv, it.size.scale, print)),
+    if_named("cache-queue", |it| cache::beside_queue(it.neokv, it.size.scale, print)),
     if_named("tenants", |it| tenants::measure(it.neokv, it.size, print)),
     if_named("disk", |it| on_slow_disk(it, false)),
     if_named("disk-cluster", |it| on_slow_disk(it, true)),

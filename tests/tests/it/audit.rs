@@ -128,7 +128,7 @@ fn the_log_level_changes_until_a_restart() {
         Server::neokv(&["--sync=no", "--log-level=error", "--log-format=json"]).unwrap();
     let (mut client, dir) = (server.connect().unwrap(), server.data().display().to_string());
     let level = |client: &mut Connection| ask(client, "CONFIG GET loglevel");
-    for refused in ["loglevel loud", "loglevel info maxmemory 1", "loglevel info loglevel warn"] {
+    for refused in ["loglevel loud", "loglevel info appendonly no", "loglevel info loglevel warn"] {
         assert!(ask(&mut client, &format!("CONFIG SET {refused}")).starts_with("-ERR"));
     }
     assert_eq!(neoctl(&format!("--dir {dir} log-level debug")).0, 4, "it needs --write");

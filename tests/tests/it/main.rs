@@ -68,6 +68,8 @@ mod length;
 #[cfg(test)]
 mod manual;
 #[cfg(test)]
+mod maxmemory;
+#[cfg(test)]
 mod meta_outages;
 #[cfg(test)]
 mod meta_servers;

@@ -454,8 +454,8 @@ fn config_set_refuses_what_would_be_a_promise() {
     let mut c = server.connect().unwrap();
     for (line, help) in [
         ("CONFIG SET notify-keyspace-events KEm", "key miss events are not supported"),
-        ("CONFIG SET maxmemory 100mb", "--block-cache"),
-        ("CONFIG SET maxmemory-policy allkeys-lru", "keys are never evicted"),
+        ("CONFIG SET maxmemory lots", "expected a size"),
+        ("CONFIG SET maxmemory-policy allkeys-ttl", "volatile-ttl"),
         ("CONFIG SET appendonly no", "every write is logged"),
         ("CONFIG SET save \"60 1\"", "only SAVE and BGSAVE"),
         ("CONFIG SET appendfsync always", "--sync"),

@@ -130,9 +130,6 @@ impl<'a> Nodes<'a> {
 
     /// Fails if a master may evict keys: later writes would rebuild them from nothing.
     pub(super) fn expect_no_eviction(&mut self) -> Result<()> {
-        if self.is_neokv {
-            return Ok(());
-        }
         let infos = self.on_each(&["INFO", "memory"])?;
         for (info, address) in infos.iter().zip(self.slots.addresses()) {
             let policy = field(info, "maxmemory_policy").unwrap_or("unknown");

@@ -22,7 +22,7 @@ const SETTINGS: [Setting; 9] = [
     Setting::of_redis(
         "maxmemory-policy",
         "noeviction",
-        "NeoKV never evicts keys; give them an expiry if the application relies on eviction",
+        "if the application relies on eviction, set it and maxmemory on the target after the move",
     ),
     Setting::of_redis("notify-keyspace-events", "", AS_OPTION),
     Setting::of_redis("timeout", "0", AS_OPTION),

@@ -203,7 +203,7 @@ pub(crate) fn run_meta(
             let rules = operators::rules(open(args)?.rules()?);
             answer(args, environment, |_| Ok(rules))
         }
-        Meta::Schema => run_namespace(args, &NamespaceAction::List, environment),
+        Meta::Schema => answer(args, environment, |known| Ok(namespaces::Namespaces::new(known))),
         Meta::Tso => {
             let taken = tso::Taken::from(open(args)?.timestamp()?);
             answer(args, environment, |_| Ok(taken))
@@ -269,9 +269,9 @@ pub(crate) fn run_namespace(
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     match namespace {
-        NamespaceAction::List => {
-            answer(args, environment, |known| Ok(namespaces::Namespaces::new(known)))
-        }
+        NamespaceAction::List => answer(args, environment, |known| {
+            Ok(namespaces::Namespaces::measured(known, &args.target))
+        }),
         NamespaceAction::Put(put) => {
             let (cluster, known, header) = describe(args, environment)?;
             let wanted = namespaces::wanted(&known, put)?;

@@ -2,9 +2,11 @@
 //!
 //! A token never leaves this process: the meta servers and the stores get its SHA-256 sum.
 
+use neokv_encoding::eviction::Policy;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::meta::proto;
 use neokv_encoding::slot::SlotRange;
+use neokv_encoding::tools::{StoredBytes, ToolRequest};
 use neokv_inspect::key_list::{KeySearch, Step, search_parts};
 use neokv_meta::api::PutNamespace;
 use neokv_meta::api::change_request::Change;
@@ -19,13 +21,17 @@ use crate::error::CliError;
 use crate::input::check_variable;
 use crate::model::ClusterModel;
 use crate::output::Answer;
+use crate::output::amount::Size;
 use crate::output::columns::Columns;
 use crate::output::json::Number;
 use crate::output::table::{Overflow, Page};
-use crate::target::Target;
+use crate::target::{About, Target};
 
 /// The environment variable that a token may be given by.
 const TOKEN: &str = "NEOKV_TOKEN";
+
+/// The name of namespace 0, unless it was given another.
+const DEFAULT_NAME: &str = "default";
 
 /// A namespace in JSON.
 #[derive(Clone, Debug, Serialize)]
@@ -36,6 +42,11 @@ struct NamespaceView {
     commands_per_second: Number,
     /// Requests and replies together; 0 is no limit.
     bytes_per_second: Number,
+    /// The limit on `stored_bytes`; 0 is no limit.
+    maxmemory: Number,
+    maxmemory_policy: String,
+    /// Bytes of its keys and values; null unless a store has told them.
+    stored_bytes: Option<Number>,
 }
 
 impl NamespaceView {
@@ -45,6 +56,12 @@ impl NamespaceView {
             name: namespace.name.clone(),
             commands_per_second: Number(namespace.commands_per_second),
             bytes_per_second: Number(namespace.bytes_per_second),
+            maxmemory: Number(namespace.maxmemory),
+            maxmemory_policy: match namespace.maxmemory_policy.as_str() {
+                "" => Policy::NoEviction.name().to_owned(),
+                policy => policy.to_owned(),
+            },
+            stored_bytes: None,
         }
     }
 }
@@ -53,13 +70,50 @@ impl NamespaceView {
 #[derive(Debug, Serialize)]
 pub(super) struct Namespaces {
     namespaces: Vec<NamespaceView>,
+    /// Namespace 0, if it has no record among those and a store has told its bytes.
+    default: Option<NamespaceView>,
+    /// Whether the stores are still measuring, so that the stored bytes are estimates.
+    is_estimate: bool,
 }
 
 impl Namespaces {
+    /// The namespaces as the meta servers have recorded them.
     pub(super) fn new(known: &ClusterModel) -> Namespaces {
-        let namespaces = known.namespaces.iter().map(|(id, it)| NamespaceView::new(*id, it));
-        Namespaces { namespaces: namespaces.collect() }
+        let views = known.namespaces.iter().map(|(id, it)| NamespaceView::new(*id, it));
+        Namespaces { namespaces: views.collect(), default: None, is_estimate: false }
     }
+
+    /// The same with the stored bytes that a store reports, if the cluster is live.
+    pub(super) fn measured(known: &ClusterModel, target: &Target) -> Namespaces {
+        let mut list = Namespaces::new(known);
+        let Some(stored) = stored_bytes(known, target) else { return list };
+        // The default namespace needs no record, and its limit is a setting of the stores.
+        if !known.namespaces.contains_key(&0) {
+            let record = proto::Namespace { name: DEFAULT_NAME.into(), ..Default::default() };
+            list.default = Some(NamespaceView::new(0, &record));
+        }
+        for view in list.default.iter_mut().chain(&mut list.namespaces) {
+            let own = stored.namespaces.iter().find(|it| it.namespace == view.id);
+            let bytes = own.map_or(0, |it| it.measured.saturating_add(it.assumed));
+            view.stored_bytes = Some(Number(bytes));
+            if let Some(default) = own.filter(|_| view.id == 0) {
+                view.maxmemory = Number(default.maxmemory);
+                view.maxmemory_policy.clone_from(&default.maxmemory_policy);
+            }
+        }
+        Namespaces { is_estimate: !stored.is_complete, ..list }
+    }
+}
+
+/// Asks one store after the other, because each knows the bytes of the whole cluster.
+fn stored_bytes(known: &ClusterModel, target: &Target) -> Option<StoredBytes> {
+    if !target.asks_cluster().ok()? {
+        return None;
+    }
+    known.present_stores().filter(|store| !store.is_silent()).find_map(|store| {
+        let session = target.on_store(Some(store.id)).session(About::Store).ok()??;
+        session.call(ToolRequest::ReportStoredBytes(())).ok()
+    })
 }
 
 impl Answer for Namespaces {
@@ -69,9 +123,14 @@ impl Answer for Namespaces {
     fn page(&self, page: &mut Page) {
         if self.namespaces.is_empty() {
             page.text("No namespaces are defined; all clients share one keyspace.");
-            return;
         }
-        table(&self.namespaces, page);
+        let rows = Vec::from_iter(self.default.iter().chain(&self.namespaces).cloned());
+        if !rows.is_empty() {
+            table(&rows, page);
+        }
+        if self.is_estimate {
+            page.dim("The stores are still measuring, so the stored bytes are estimates.");
+        }
     }
 
     fn is_negative(&self) -> bool {
@@ -85,6 +144,9 @@ fn table(namespaces: &[NamespaceView], page: &mut Page) {
         .column(">namespace", |it| it.id)
         .optional(">commands/s", |it| limit(it.commands_per_second))
         .optional(">bytes/s", |it| limit(it.bytes_per_second))
+        .optional(">stored", |it| it.stored_bytes.map(|bytes| Size(bytes.0)))
+        .optional(">maxmemory", |it| limit(it.maxmemory).map(|bytes| Size(bytes.0)))
+        .column("policy", |it| &it.maxmemory_policy)
         .column("name", |it| &it.name);
     page.table(&table.table(Overflow::Cut));
 }
@@ -106,18 +168,24 @@ pub(super) fn wanted(
 ) -> Result<proto::Namespace, CliError> {
     let old = known.namespaces.get(&put.id);
     let name = put.name.clone().or_else(|| Some(old?.name.clone()));
-    let name = name.or_else(|| (put.id == 0).then(|| "default".into())).ok_or_else(|| {
+    let name = name.or_else(|| (put.id == 0).then(|| DEFAULT_NAME.into())).ok_or_else(|| {
         let why = format!("namespace {} does not exist, and a new one requires a name", put.id);
         CliError::usage("the name is missing", why, "add --name NAME, or see neoctl namespace list")
     })?;
     let commands_per_second = put.commands_per_second.or(old.map(|it| it.commands_per_second));
     let bytes_per_second = put.bytes_per_second.or(old.map(|it| it.bytes_per_second));
+    let maxmemory = put.maxmemory.or(old.map(|it| it.maxmemory));
+    let policy = put.maxmemory_policy.as_deref().map(str::to_ascii_lowercase);
+    let policy = policy.or(old.map(|it| it.maxmemory_policy.clone()));
     Ok(proto::Namespace {
         name,
         // The meta servers keep the token if none is sent.
         token_sha256: Default::default(),
         commands_per_second: commands_per_second.unwrap_or(0),
         bytes_per_second: bytes_per_second.unwrap_or(0),
+        maxmemory: maxmemory.unwrap_or(0),
+        // The default is stored as no policy, which every format level accepts.
+        maxmemory_policy: policy.filter(|it| it != Policy::NoEviction.name()).unwrap_or_default(),
     })
 }
 

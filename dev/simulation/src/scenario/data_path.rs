@@ -49,6 +49,7 @@ pub enum Workload {
     Feed,
     Search,
     Pipelines,
+    Eviction,
     /// [`Workload::Append`] without hash tags.
     Untagged,
 }
@@ -99,7 +100,7 @@ impl DataPath {
             || others.count() > 1
             || matches!(
                 self.workloads[..],
-                [Workload::Feed | Workload::Search | Workload::Pipelines]
+                [Workload::Feed | Workload::Search | Workload::Pipelines | Workload::Eviction]
             )
     }
 }

@@ -12,11 +12,13 @@
 //! | [`flush`] | FLUSHDB removes what was written before it, and nothing else; KEYS sees one instant |
 //! | [`feed`] | the change feed has every acknowledged write once, and replays to the keyspace |
 //! | [`pipelines`] | the commands of a mixed pipeline take effect in the order sent |
+//! | [`eviction`] | a cache keeps to its limit, and no key without a deadline is evicted |
 //! | [`search`] | a search on any store sees every acknowledged write |
 
 mod append;
 mod cache;
 mod deposed;
+mod eviction;
 mod feed;
 mod flush;
 mod leases;
@@ -85,6 +87,7 @@ async fn run_one(workload: Workload, scenario: &Scenario) -> Checked {
         Workload::Feed => feed::run(scenario).await,
         Workload::Search => search::run(scenario).await,
         Workload::Pipelines => pipelines::run(scenario).await,
+        Workload::Eviction => eviction::run(scenario).await,
         Workload::Deposed => deposed::run(scenario).await,
     }
 }

@@ -60,22 +60,26 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
     "ttl", 2, Read(ttl, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Report the seconds until a key expires: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
+        roles: &[NoTouch],
         arguments: &[KEY],
         history: MINUS_TWO_ADDED,
         tips: &["nondeterministic_output"];
     "pttl", 2, Read(pttl, Latest), [ReadOnly Fast], "2.6.0", "O(1)",
         "Report the milliseconds until a key expires: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
+        roles: &[NoTouch],
         arguments: &[KEY],
         history: MINUS_TWO_ADDED,
         tips: &["nondeterministic_output"];
     "expiretime", 2, Read(expiretime, Latest), [ReadOnly Fast], "7.0.0", "O(1)",
         "Report when a key expires, in Unix seconds: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
+        roles: &[NoTouch],
         arguments: &[KEY];
     "pexpiretime", 2, Read(pexpiretime, Latest), [ReadOnly Fast], "7.0.0", "O(1)",
         "Report when a key expires, in Unix milliseconds: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
+        roles: &[NoTouch],
         arguments: &[KEY];
     "persist", 2, Write(persist), [Write Fast], "2.2.0", "O(1)",
         "Clear a key's TTL so that it never expires.",

@@ -34,16 +34,18 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
         keys: &[all(&[Ro])],
         arguments: &[KEYS],
         history: &[("3.0.3", "Accepts multiple keys.")],
+        roles: &[NoTouch],
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"];
     "touch", -2, Read(exists, Budgeted), [ReadOnly Fast], "3.2.1", "O(N) for N keys",
-        "Count how many of the given keys exist; access times are not tracked.",
+        "Count how many of the given keys exist, and mark them as used for eviction.",
         keys: &[all(&[Ro])],
         arguments: &[KEYS],
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"];
     "type", 2, Read(kind, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Return a key's data type, or 'none' if the key is missing.",
         keys: &[one(&[Ro])],
-        arguments: &[KEY];
+        arguments: &[KEY],
+        roles: &[NoTouch];
     "randomkey", 1, Read(randomkey, Budgeted), [ReadOnly], "1.0.0",
         "O(N) for N keys in the chosen slot",
         "Pick a key name at random; nil if there is no key.",

@@ -21,6 +21,7 @@ mod call_keys;
 pub mod declare;
 pub mod documents;
 pub mod dump;
+pub mod evict;
 pub mod expiry;
 pub mod geo;
 pub mod hash;

@@ -2,7 +2,7 @@
 //!
 //! Values have none of Redis's encodings here. OBJECT ENCODING names the one that Redis 7.0 with
 //! its default settings would choose for the value as it is now, and reads at most a small
-//! collection to find out. Accesses are not tracked, and no value is shared.
+//! collection to find out. Eviction keeps its accesses to itself, and no value is shared.
 
 use neokv_encoding::chunk::CHUNK_BYTES;
 use neokv_encoding::family::Family;
@@ -34,24 +34,28 @@ const OBJECT: &[Command] = commands! { Generic;
     "object|encoding", 3, Read(encoding, Budgeted), [ReadOnly], "2.2.3", "O(1)",
         "Name the encoding that Redis would choose for a value like this one.",
         keys: &[at(2, &[Ro])],
+        roles: &[NoTouch],
         arguments: &[KEY],
         tips: VARIES,
         help: &["ENCODING <key>", "    Name the encoding that Redis would choose for the value."];
     "object|freq", 3, Read(freq, Latest), [ReadOnly], "4.0.0", "O(1)",
-        "Fail for a key that exists: accesses are not counted.",
+        "Fail for a key that exists: its frequency is not reported.",
         keys: &[at(2, &[Ro])],
+        roles: &[NoTouch],
         arguments: &[KEY],
         tips: VARIES,
-        help: &["FREQ <key>", "    Fail if the key exists: accesses are not counted."];
+        help: &["FREQ <key>", "    Fail if the key exists: its frequency is not reported."];
     "object|idletime", 3, Read(idletime, Latest), [ReadOnly], "2.2.3", "O(1)",
-        "Fail for a key that exists: access times are not tracked.",
+        "Fail for a key that exists: its idle time is not reported.",
         keys: &[at(2, &[Ro])],
+        roles: &[NoTouch],
         arguments: &[KEY],
         tips: VARIES,
-        help: &["IDLETIME <key>", "    Fail if the key exists: access times are not tracked."];
+        help: &["IDLETIME <key>", "    Fail if the key exists: its idle time is not reported."];
     "object|refcount", 3, Read(refcount, Latest), [ReadOnly], "2.2.3", "O(1)",
         "Answer 1 for a key that exists: values are never shared.",
         keys: &[at(2, &[Ro])],
+        roles: &[NoTouch],
         arguments: &[KEY],
         tips: VARIES,
         help: &["REFCOUNT <key>", "    Answer 1 if the key exists: values are never shared."];
@@ -64,6 +68,7 @@ const MEMORY: &[Command] = commands! { Server;
     "memory|usage", -3, Read(usage, Budgeted), [ReadOnly], "4.0.0", "O(N) for N sampled rows",
         "Estimate the bytes of a key's rows, before compression.",
         keys: &[at(2, &[Ro])],
+        roles: &[NoTouch],
         arguments: &[KEY, integer("count").after("SAMPLES").optional()],
         help: &[
             "USAGE <key> [SAMPLES <count>]",

@@ -67,6 +67,7 @@ const EMPTY: u16 = u16::MAX;
 const INTERNAL: &[&[Command]] = &[
     super::zset::index::COMMANDS,
     super::json::splice::COMMANDS,
+    super::evict::COMMANDS,
     super::journal::COMMANDS,
     super::spanning::COMMANDS,
 ];

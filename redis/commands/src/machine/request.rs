@@ -114,6 +114,16 @@ impl LogCommand {
         one.into_iter().chain(several.map(|it| (it.command, &it.args[..])))
     }
 
+    /// The stored namespace of a client's request. All commands of a transaction have one owner.
+    pub fn stored_namespace(&self) -> Option<u32> {
+        match self {
+            LogCommand::Client { namespace, .. } => Some(*namespace),
+            LogCommand::Transaction(it) => it.statements.first().map(|it| it.namespace),
+            LogCommand::Blocking { statement, .. } => Some(statement.namespace),
+            LogCommand::Purge { .. } | LogCommand::Restore(_) => None,
+        }
+    }
+
     /// Whether only the leader's evaluator can run it.
     pub fn needs_evaluation(&self) -> bool {
         match self {

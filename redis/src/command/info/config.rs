@@ -6,10 +6,10 @@
 //! else is refused: options are read once, at the start, and a value that is not in the file, the
 //! environment or the flags would not survive a restart.
 //!
-//! The exceptions are `notify-keyspace-events`, which programs set when they start, the options of
-//! the change journal, and the tuning parameters. They go into the catalog, and so reach every
-//! store and survive restarts. `bind` can gain loopback addresses, and `loglevel` and
-//! `protected-mode` can change, on this node and until it restarts.
+//! The exceptions are `notify-keyspace-events`, which programs set when they start, `maxmemory` and
+//! its policy, the options of the change journal, and the tuning parameters. They go into the
+//! catalog, and so reach every store and survive restarts. `bind` can gain loopback addresses, and
+//! `loglevel` and `protected-mode` can change, on this node and until it restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::catalog::{Catalog, SETTINGS};
+use neokv_encoding::level;
 use neokv_meta::observe::logging;
 use neokv_resp::Reply;
 use tracing::Level;
@@ -35,9 +36,11 @@ use crate::config::{
 };
 use crate::error::{CommandError, shown};
 use crate::keyspace::glob::Pattern;
+use crate::namespace::OPEN_NAMESPACE;
 use crate::peers::notice::Notice;
 use crate::state::feed::{RETENTION, SIZE};
 use crate::state::host::Host;
+use crate::state::maxmemory::{BYTES_OPTION, POLICY_OPTION};
 use crate::state::services::Services;
 
 /// The option whose value CONFIG shows and reads in another form than the flag.
@@ -55,6 +58,9 @@ const REDIS_LEVELS: [(&str, Level); 3] =
 
 /// Addresses that CONFIG SET may add to those of `--bind`.
 const MOST_ADDED: usize = 16;
+
+/// How long CONFIG SET of `maxmemory` waits until the stored bytes are measured.
+const CENSUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// CONFIG.
 pub(crate) const COMMANDS: &[Command] = commands! { Server;
@@ -86,7 +92,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
                 ];
             "config|set", -4, session!(set), [Admin NoScript Loading Stale], "2.0.0",
                 "O(N) for N settings",
-                "Set notify-keyspace-events, journal or tuning options, durably and on all stores.",
+                "Set maxmemory, notification, journal or tuning options, durably on all stores.",
                 arguments: &[
                     block("parameter_value", &[string("parameter"), string("value")]).multiple()
                 ],
@@ -94,7 +100,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 help: &[
                     "SET <name> <value>",
-                    "    Changes notify-keyspace-events; accepts other values that change nothing.",
+                    "    Changes a setting such as maxmemory; most options need a restart instead.",
                 ],
                 is_secret: Some(follows_secret_name);
         };
@@ -131,6 +137,8 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     };
     let has_retention = changes.section(SETTINGS).any(|(name, _)| name == RETENTION);
     let feed = has_retention.then(|| Arc::clone(services.feed()));
+    let has_limit = changes.section(SETTINGS).any(|(name, _)| name == BYTES_OPTION);
+    let maxmemory = has_limit.then(|| Arc::clone(&services.maxmemory));
     // No client's rights depend on settings, so a store may learn of them later.
     let changed = audited_until(cx.host, audit::actor(cx.session), Until::Sent, move |catalog| {
         catalog.merge_from(&changes);
@@ -142,6 +150,10 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
                 // So that the client's next write has a record.
                 if let Some(feed) = feed {
                     feed.settle().await;
+                }
+                // So that the limit holds for the client's next write, unless there is much data.
+                if let Some(maxmemory) = maxmemory.filter(|it| it.has_limits()) {
+                    maxmemory.settle(&[OPEN_NAMESPACE], CENSUS_TIMEOUT).await;
                 }
                 set_local()
             }
@@ -286,6 +298,12 @@ impl<'a> Configuration<'a> {
                 OptionValue::Flag(self.services.admin.is_protected_mode.load(Ordering::Relaxed))
             }
             (SIZE, _) => OptionValue::Number(self.services.feed().max_bytes()),
+            (BYTES_OPTION, _) => {
+                OptionValue::Number(self.services.maxmemory.setting(OPEN_NAMESPACE).bytes)
+            }
+            (POLICY_OPTION, _) => {
+                OptionValue::Word(self.services.maxmemory.setting(OPEN_NAMESPACE).policy.name())
+            }
             (BIND, OptionValue::Addresses(bound)) => {
                 let added = self.services.admin.loopback.added.lock();
                 OptionValue::Addresses([bound.as_slice(), added.as_slice()].concat())
@@ -332,6 +350,7 @@ impl<'a> Configuration<'a> {
     /// Uses the settings of a catalog, except any that this release does not understand.
     fn apply(&self, catalog: &Catalog) {
         let mut values = Vec::new();
+        let mut options = Vec::new();
         for (name, value) in catalog.section(SETTINGS) {
             let (text, parameter) =
                 (String::from_utf8_lossy(value), Parameter::of(name.as_bytes()));
@@ -344,14 +363,16 @@ impl<'a> Configuration<'a> {
                 }
                 self.services.events.set(classes);
             } else if let Some(value) =
-                self.journal_option(name.as_bytes()).and_then(|it| it.kind.parse(&text))
+                self.stored_option(name.as_bytes()).and_then(|it| it.kind.parse(&text))
             {
                 self.services.feed().configure(name, &value);
+                options.push((name, value));
             } else {
                 tracing::warn!(name, "ignoring an unknown or invalid setting in the catalog");
             }
         }
         self.parameters.set(values);
+        self.services.maxmemory.configure(&options);
     }
 
     /// The name under which an option or parameter is declared.
@@ -365,8 +386,10 @@ impl<'a> Configuration<'a> {
         self.settings.list.iter().find(|setting| args::is(name, setting.option.config_get))
     }
 
-    fn journal_option(&self, name: &[u8]) -> Option<&ConfigOption> {
-        self.option(name).map(|it| it.option).filter(|it| matches!(it.name, RETENTION | SIZE))
+    /// The option of this name, if the catalog may override it.
+    fn stored_option(&self, name: &[u8]) -> Option<&ConfigOption> {
+        let option = self.option(name)?.option;
+        matches!(option.name, RETENTION | SIZE | BYTES_OPTION | POLICY_OPTION).then_some(option)
     }
 
     /// The name and value to keep for one pair; `None` if the value is the only one allowed.
@@ -376,10 +399,18 @@ impl<'a> Configuration<'a> {
             let classes = EventClasses::parse(&text).map_err(|why| failed(name, why))?;
             return Ok(Some((EventClasses::OPTION, classes.to_string())));
         }
-        if let Some(option) = self.journal_option(name) {
+        if let Some(option) = self.stored_option(name) {
             let wrong = || failed(name, &format!("expected {}", option.kind.allowed()));
             let value = option.kind.parse(&text).ok_or_else(wrong)?;
-            return Ok(Some((option.name, option.kind.text(&value))));
+            let text = option.kind.text(&value);
+            let active = self.services.level.get();
+            // A store of the previous release would ignore the limit.
+            if matches!(option.name, BYTES_OPTION | POLICY_OPTION) && active < level::EVICTION {
+                let too_low = CommandError::below_level(option.name, level::EVICTION, active);
+                let is_same = self.option(name).is_some_and(|it| self.value(it) == value);
+                return if is_same { Ok(None) } else { Err(too_low) };
+            }
+            return Ok(Some((option.name, text)));
         }
         // The log of a program that embeds the server is that program's own.
         if args::is(name, LOG_LEVEL) && logging::level().is_some() {
@@ -523,7 +554,7 @@ mod tests {
     #[test]
     fn one_refused_pair_refuses_all() {
         with_defaults(|config| {
-            assert!(config.set(&words("hz 5 maxmemory 1gb")).is_err());
+            assert!(config.set(&words("hz 5 maxmemory lots")).is_err());
             assert!(config.set(&words("hz 6 hz 7")).is_err());
             assert_eq!(pairs(config, "hz"), [pair("hz", "10")]);
             assert!(config.set(&words("hz 5 maxmemory 0mb")).is_ok());

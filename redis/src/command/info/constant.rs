@@ -19,12 +19,13 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("Persistence", "-1", "aof_last_rewrite_time_sec aof_current_rewrite_time_sec"),
     ("Persistence", "ok", "aof_last_bgrewrite_status"),
     ("Persistence", "0", "async_loading rdb_last_load_keys_expired rdb_last_load_keys_loaded"),
-    // Memory is not defragmented, no value is freed on another thread, and no key is evicted.
+    // Memory is not defragmented, and no value is freed on another thread.
     ("Memory", "0", "active_defrag_running lazyfree_pending_objects lazyfreed_objects"),
     ("Stats", "0", "active_defrag_hits active_defrag_misses"),
     ("Stats", "0", "active_defrag_key_hits active_defrag_key_misses"),
     ("Stats", "0", "total_active_defrag_time current_active_defrag_time"),
-    ("Stats", "0", "evicted_keys total_eviction_exceeded_time current_eviction_exceeded_time"),
+    // Eviction never stops the node.
+    ("Stats", "0", "total_eviction_exceeded_time current_eviction_exceeded_time"),
     // There is no MIGRATE.
     ("Stats", "0", "migrate_cached_sockets"),
 ];

@@ -257,19 +257,22 @@ fn clients(source: &InfoSource<'_>, out: &mut Lines) {
 
 fn memory(source: &InfoSource<'_>, out: &mut Lines) {
     let memory = source.facts.memory;
-    out.bytes("used_memory", memory.allocated);
+    let stored = source.facts.stored;
+    // Tools divide it by `maxmemory`, so with a limit it is what that limit bounds.
+    let used = if stored.limit == 0 { memory.allocated } else { stored.bytes };
+    let peak = memory.peak.max(used);
+    out.bytes("used_memory", used);
     out.bytes("used_memory_rss", memory.rss);
-    out.bytes("used_memory_peak", memory.peak);
-    out.put(
-        "used_memory_peak_perc",
-        format_args!("{:.2}%", ratio(memory.allocated, memory.peak) * 100.0),
-    );
+    out.bytes("used_memory_peak", peak);
+    out.put("used_memory_peak_perc", format_args!("{:.2}%", ratio(used, peak) * 100.0));
     out.put("allocator_allocated", memory.allocated);
     out.put("allocator_active", memory.active);
     out.put("allocator_resident", memory.resident);
     out.bytes("total_system_memory", Memory::of_machine());
-    out.bytes("maxmemory", 0);
-    out.put("maxmemory_policy", "noeviction");
+    out.bytes("maxmemory", stored.limit);
+    out.put("maxmemory_policy", stored.policy);
+    out.bytes("stored_bytes", stored.bytes);
+    out.put("stored_bytes_complete", u8::from(stored.is_complete));
     out.put("row_table_rows", source.facts.engine.rows.rows);
     out.bytes("row_table", source.facts.engine.rows.bytes);
     out.bytes("row_table_limit", source.facts.engine.rows.bytes_limit);
@@ -317,6 +320,7 @@ fn stats(source: &InfoSource<'_>, out: &mut Lines) {
     out.put("total_net_output_bytes", server.output_bytes);
     out.put("rejected_connections", server.rejected_connections);
     out.put("expired_keys", server.expired_keys);
+    out.put("evicted_keys", server.evicted_keys);
     out.put("row_table_hits", source.facts.engine.rows.hits);
     out.put("row_table_misses", source.facts.engine.rows.misses);
     out.put("row_table_evicted", source.facts.engine.rows.evicted);

@@ -7,7 +7,6 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "`DEL` and `UNLINK` take constant time per key, regardless of its size. Compaction frees \
          the disk space later.",
     ),
-    ("touch", "Same as `EXISTS`: access times are not tracked."),
     (
         "rename renamenx move copy",
         "The value is written again, so the cost grows with its size. A value larger than one \
@@ -37,7 +36,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "object",
         "`ENCODING` names what Redis would choose by default for the current value, whatever its \
-         history. `REFCOUNT` is always 1. `IDLETIME` and `FREQ` fail: accesses are not tracked.",
+         history. `REFCOUNT` is always 1. `IDLETIME` and `FREQ` fail, also with a policy.",
     ),
     (
         "memory",

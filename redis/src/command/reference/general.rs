@@ -44,7 +44,11 @@ pub(super) const GENERAL: &[(&str, &str)] = &[
         "Patterns",
         "A glob pattern may have more than 1,000 stars. In Valkey it then matches nothing.",
     ),
-    ("Eviction", "Keys are never evicted."),
+    (
+        "Eviction",
+        "`maxmemory` limits the stored bytes of a namespace, and not the process. See \
+         [Running a cache](cache.md).",
+    ),
     (
         "Namespaces",
         "Commands see only the keys of the client's namespace. Commands with the `admin` flag \

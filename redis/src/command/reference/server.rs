@@ -208,8 +208,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "eval fcall",
         "Errors have the wording of Redis 7.0, where Valkey's differs. A command that NeoKV lacks, \
-         such as `CLUSTER RESET`, is unknown to scripts too. `allow-oom` concerns a full disk, \
-         because there is no `maxmemory`. `INFO` does not report the memory of Lua. One \
+         such as `CLUSTER RESET`, is unknown to scripts too. `allow-oom` concerns a full disk \
+         too. `INFO` does not report the memory of Lua. One \
          `redis.call` takes fewer than 8,000 arguments. `min-replicas-to-write` must be 0.",
     ),
     (

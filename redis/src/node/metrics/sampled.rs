@@ -34,6 +34,14 @@ metrics_table! {
         clients.", |f| f.server.error_replies;
     "neokv_expired_keys_total", Counter, "Expired keys deleted.",
         |f| f.server.expired_keys;
+    "neokv_evicted_keys_total", Counter, "Keys evicted by a maxmemory policy.",
+        |f| f.server.evicted_keys;
+    "neokv_stored_bytes", WholeGauge,
+        "Size of the live keys and values in this store's Regions, before compression.",
+        |f| f.stored.bytes;
+    "neokv_maxmemory_used_percent", WholeGauge,
+        "Stored bytes as a percentage of maxmemory, for the fullest namespace with noeviction.",
+        |f| f.stored.fullest_percent;
     "neokv_keys", WholeGauge,
         "Keys in this store's Regions, including expired keys not yet deleted.", |f| f.keys;
     "neokv_keys_with_expiry", WholeGauge, "Keys with a TTL; estimated when there are many.",

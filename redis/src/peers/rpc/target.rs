@@ -35,6 +35,8 @@ pub struct Head {
     pub protocol: Protocol,
     /// The bytes that the replies to reads may have together. Reads behind them are not answered.
     pub reply_bytes: u64,
+    /// Whether refusing the writes would lose data.
+    pub is_essential: bool,
 }
 
 /// Why a request was refused.
@@ -60,18 +62,28 @@ pub enum Refusal {
 
 impl Head {
     pub(crate) fn target(self) -> Target {
-        let Head { region, epoch, namespace, seed, reply_bytes, .. } = self;
+        let Head { region, epoch, namespace, seed, reply_bytes, is_essential, .. } = self;
         let Epoch { version, conf_ver } = epoch;
         let is_resp3 = self.protocol == Protocol::Resp3;
-        Target { region, version, conf_ver, namespace, seed, is_resp3, reply_bytes }
+        Target { region, version, conf_ver, namespace, seed, is_resp3, reply_bytes, is_essential }
     }
 }
 
 impl Target {
     pub(crate) fn head(self) -> Head {
-        let Target { region, version, conf_ver, namespace, seed, reply_bytes, .. } = self;
+        let Target {
+            region, version, conf_ver, namespace, seed, reply_bytes, is_essential, ..
+        } = self;
         let epoch = Epoch { version, conf_ver };
-        Head { region, epoch, namespace, seed, protocol: self.protocol(), reply_bytes }
+        Head {
+            region,
+            epoch,
+            namespace,
+            seed,
+            protocol: self.protocol(),
+            reply_bytes,
+            is_essential,
+        }
     }
 
     pub(crate) fn protocol(self) -> Protocol {

@@ -8,6 +8,7 @@ use super::*;
 use crate::testing::words;
 
 const TARGET: Target = Target {
+    is_essential: false,
     region: 7,
     version: 3,
     conf_ver: 2,

@@ -39,6 +39,7 @@ use crate::server::driver::{Failed, RouteWait, Routes, Task, drive};
 use crate::server::execution::state::Writer;
 use crate::server::leader::Leader;
 use crate::server::leader::unattended::Unattended;
+use crate::server::remote::Origin;
 use crate::server::responder::Outcome;
 use crate::server::routing::{NoRoute, Target, changing};
 use crate::server::{admission, tracking};
@@ -237,8 +238,8 @@ async fn put_back(writer: &mut Writer<'_>, statement: &Statement, reply: &Reply)
     let Ok((_, command)) = table::find(&args) else { return };
     let slot = keys(command.keys, &args).next().map_or(0, |key| slot_of(key));
     let command = LogCommand::Client { namespace: statement.namespace, command, args };
-    let (context, origin) = (writer.context, writer.origin());
-    let write = Unattended { context, origin, slot, command, is_essential: true };
+    let origin = Origin { is_essential: true, ..writer.origin() };
+    let write = Unattended { context: writer.context, origin, slot, command };
     if let Reply::Error(error) = write.run().await {
         let command = statement.command.name;
         tracing::warn!(command, %error, "failed to put back an element after its client left");

@@ -45,7 +45,7 @@ async fn step(context: &Arc<Context>, key: UserKey) -> Option<Reply> {
     let command = table::find_logged(&args)?;
     let command = LogCommand::Client { namespace, command, args };
     let origin = Origin::direct(namespace, Protocol::Resp2);
-    let reply = Unattended { context, origin, slot, command, is_essential: false }.run().await;
+    let reply = Unattended { context, origin, slot, command }.run().await;
     if let Reply::Error(error) = &reply {
         tracing::debug!(slot, %error, "failed to extend a rank index");
     }

@@ -33,6 +33,9 @@ const FEW_REGIONS: usize = 16;
 /// How long INFO waits for this store's disk, before it leaves out the keys.
 const DISK_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How long the INFO that starts the census of stored bytes waits for it.
+const FIRST_CENSUS: Duration = Duration::from_millis(100);
+
 /// The reply to the INFO in `args`.
 pub(crate) async fn reply(
     link: &Link,
@@ -45,6 +48,10 @@ pub(crate) async fn reply(
     if shows_keys && waits::has_locks(&context) {
         let settling = waits::before_count(&context, owner, Instant::now() + TIMEOUT);
         is_settled = link.while_open(settling).await?.is_ok();
+    }
+    if info::shows("Memory", args) && context.services.maxmemory.ask() {
+        // Small data sets are measured by then, and for large ones there is an estimate.
+        link.while_open(context.services.maxmemory.settle(&[owner], FIRST_CENSUS)).await?;
     }
     let counting = tokio::time::timeout(DISK_TIMEOUT, count(&context, owner));
     let counted = match shows_keys || info::shows("NeoKV", args) {

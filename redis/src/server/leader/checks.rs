@@ -1,6 +1,7 @@
 //! What a leader checks before it proposes, for its own clients and for those of other stores.
 //!
-//! 1. **Refusals:** a restore, a disk that is nearly full or a busy script refuses a write.
+//! 1. **Refusals:** a restore, a disk that is nearly full, `maxmemory` or a busy script refuses a
+//!    write. Before that, a write waits while the eviction in its namespace is behind.
 //! 2. **Indexes:** a write to an indexed key waits while the indexer is behind.
 //! 3. **Loads:** while writes miss memory, their rows are loaded first, so that apply need not
 //!    wait for the disk.
@@ -22,11 +23,12 @@ use tokio::time::Instant;
 
 use super::loads::{self, Loaded};
 use super::proposal::Proposal;
-use super::{Leader, indexing};
+use super::{Leader, eviction, indexing};
 use crate::error::CommandError;
 use crate::evaluate::joined::{is_joined, only_joins};
 use crate::machine::LogCommand;
 use crate::server::Context;
+use crate::state::maxmemory::limit::{self, Limit};
 
 /// The checks of a batch of writes, over all its attempts.
 #[derive(Default)]
@@ -58,8 +60,8 @@ impl Leader<'_> {
     /// Whether it takes a write now. One in another store decides when the write arrives.
     ///
     /// # Errors
-    /// It may need more space on a disk that is nearly full, a script has the Region busy, or a
-    /// restore has begun since the write was accepted.
+    /// It may need more space in a full namespace or on a disk that is nearly full, a script has
+    /// the Region busy, or a restore has begun since the write was accepted.
     pub(crate) fn admit(&self, write: &LogCommand) -> Result<(), CommandError> {
         if self.to.is_elsewhere() {
             return Ok(());
@@ -81,6 +83,11 @@ impl Leader<'_> {
             && let Some(least) = write.calls().filter_map(|(it, _)| it.refused_from()).min()
         {
             context.disk.check_below(least)?;
+        }
+        if context.services.maxmemory.has_limits()
+            && let Some(stored) = write.stored_namespace()
+        {
+            eviction::check(context, stored, write)?;
         }
         context.services.scripts.check_not_busy(self.descriptor().id)
     }
@@ -106,6 +113,12 @@ impl Checks {
         proposals: &mut [Proposal<'_>],
         loaded: &mut Loaded,
     ) -> Result<(), CommandError> {
+        if let Some(first) = proposals.first().filter(|_| !self.admits_all)
+            && let Some(limit) =
+                eviction::limit_to_wait_for(first.leader.context, first.terms.origin.namespace)
+        {
+            Box::pin(self.wait_for_eviction(&limit, proposals)).await;
+        }
         for proposal in proposals.iter_mut() {
             // What runs on a snapshot writes nothing, and passes a busy script.
             if !(self.admits_all || proposal.is_for_snapshot) {
@@ -155,6 +168,20 @@ impl Checks {
             self.refuse(proposal, |place, _| cold.contains(&place).then(loads::too_slow));
         }
         Ok(())
+    }
+
+    /// Waits for room in the namespace of these proposals, or refuses their writes that need it.
+    async fn wait_for_eviction(&mut self, limit: &Limit, proposals: &mut [Proposal<'_>]) {
+        let is_here = |it: &Proposal<'_>| !it.is_for_snapshot && !it.leader.to.is_elsewhere();
+        let Some(context) = proposals.first().map(|it| it.leader.context) else { return };
+        let requests = proposals.iter().filter(|it| is_here(it)).flat_map(|it| &it.commands);
+        let requests = Vec::from_iter(requests);
+        if eviction::wait(context, limit, &requests).await.is_ok() {
+            return;
+        }
+        for proposal in proposals.iter_mut().filter(|it| is_here(it)) {
+            self.refuse(proposal, |_, it| eviction::may_add_data(it).then(limit::behind));
+        }
     }
 
     /// Also for the Regions that are led elsewhere, if their replicas here index the same keys.

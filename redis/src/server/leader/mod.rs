@@ -23,6 +23,7 @@
 
 mod calls;
 pub(crate) mod checks;
+pub(crate) mod eviction;
 pub(crate) mod indexing;
 pub(crate) mod loads;
 pub(crate) mod proposal;

@@ -29,9 +29,6 @@ pub(crate) struct Unattended<'c> {
     pub(crate) origin: Origin,
     pub(crate) slot: u16,
     pub(crate) command: LogCommand,
-    /// Whether a refusal would lose data. It then outlasts refusals, and a leader in this store
-    /// does not check it.
-    pub(crate) is_essential: bool,
 }
 
 impl Unattended<'_> {
@@ -53,7 +50,8 @@ struct Attempts<'c> {
 
 impl Attempts<'_> {
     async fn propose(&mut self) -> Result<Reply, NoRoute> {
-        let Unattended { context, origin, slot, ref command, is_essential } = self.write;
+        let Unattended { context, origin, slot, ref command } = self.write;
+        let is_essential = origin.is_essential;
         let refused = if is_essential { NoRoute::NotYet } else { NoRoute::Refused };
         let leader = Leader::of_slot(context, slot)
             .map_err(|(NoRoute::NotYet(reply) | NoRoute::Refused(reply))| refused(reply))?;

@@ -372,11 +372,11 @@ async fn write(
     let mut proposal = Proposal::new(Leader::local(context, &region, head.epoch), arrived, terms);
     let mut checks = Checks::of_forwarded_writes();
     // A follower skips the checks: its proposal fails with `NotLeader`, and the leader's disk
-    // counts.
-    if region.is_serving() {
+    // counts. An element that is put back must pass a full namespace.
+    if region.is_serving() && !head.is_essential {
         let mut loaded = Loaded::of_forwarded_writes(context);
         if checks.run(slice::from_mut(&mut proposal), &mut loaded).await.is_err() {
-            // Not an error reply, which would end the attempts to put back a popped element.
+            // Not an error reply, which would end an earlier release's attempts to put back a pop.
             return Err(Refusal::Busy(proposal.commands.iter().map(LogCommand::weight).sum()));
         } else if proposal.commands.is_empty() && context.disk.refusing() {
             // The disk has refused them all, so one refusal will do.

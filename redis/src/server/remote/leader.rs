@@ -331,8 +331,7 @@ mod tests {
     use crate::peers::rpc::Results;
     use crate::testing::{FixedTopology, words};
 
-    const ORIGIN: Origin =
-        Origin { namespace: 0, protocol: Protocol::Resp3, is_proxied: true, is_readonly: false };
+    const ORIGIN: Origin = Origin { is_proxied: true, ..Origin::direct(0, Protocol::Resp3) };
 
     /// Store 1 is silent, store 2 says that store 3 leads, and every other one answers.
     struct Stores;

@@ -55,13 +55,16 @@ pub struct Origin {
     pub is_proxied: bool,
     /// Whether a replica that does not lead may answer its reads: READONLY.
     pub is_readonly: bool,
+    /// Whether refusing its write would lose data, as for a popped element that is put back. The
+    /// write then outlasts refusals, and its leader does not check it.
+    pub is_essential: bool,
 }
 
 impl Head {
     /// For commands that were routed by this descriptor.
     pub fn new(region: &Descriptor, origin: Origin) -> Head {
         let Descriptor { id: region, epoch, .. } = *region;
-        let Origin { namespace, protocol, .. } = origin;
-        Head { region, epoch, namespace, seed: 0, protocol, reply_bytes: MOST_BYTES }
+        let Origin { namespace, protocol, is_essential, .. } = origin;
+        Head { region, epoch, namespace, seed: 0, protocol, reply_bytes: MOST_BYTES, is_essential }
     }
 }

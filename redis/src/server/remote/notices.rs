@@ -11,6 +11,7 @@ use crate::peers::rpc::{
     Ack, Action, Data, Item, Leaders, Notices, Question, RenewLease, Renewal, Response, Resync,
 };
 use crate::server::Context;
+use crate::server::stored_bytes::exchange;
 use crate::state::services::Services;
 
 /// Answers a question. `None` if it is malformed, or this store cannot tell.
@@ -43,6 +44,7 @@ pub(super) async fn answer(context: &Context, question: Question) -> Option<Resp
         Question::RunningFunction(namespace) => {
             Response::RunningFunction(scripts.running_function(namespace).unwrap_or_default())
         }
+        Question::StoredBytes(slots) => exchange::answer(context, &slots)?,
         Question::Leaders(_) => {
             let led = context.store.regions().into_iter().filter(|region| region.is_serving());
             // Role and term of one instant, so that a deposed leader never claims the next term.

@@ -368,6 +368,7 @@ async fn only_the_leader_answers_and_only_what_it_understands() {
         cluster.endpoint(node).receive(message).await
     };
     let head = Head {
+        is_essential: false,
         region: 1,
         epoch: descriptor.epoch,
         namespace: 0,
@@ -426,8 +427,7 @@ async fn on_a_full_disk_only_what_may_need_more_of_it_is_refused() {
     let context = Arc::clone(node.context());
     let endpoint = NodeEndpoint::new(Arc::clone(&context));
     let descriptor = context.store.region(1).unwrap().descriptor();
-    let origin =
-        Origin { namespace: 0, protocol: Protocol::Resp3, is_proxied: true, is_readonly: false };
+    let origin = Origin { is_proxied: true, ..Origin::direct(0, Protocol::Resp3) };
     let answer = async |lines: &[&str]| {
         let body = request(Body::Write, Head::new(&descriptor, origin), lines);
         outcomes(endpoint.receive(Message::command(1, body)).await.unwrap())

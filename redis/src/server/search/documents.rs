@@ -86,7 +86,6 @@ async fn delete_key(context: &Arc<Context>, namespace: u32, key: &Bytes) -> Repl
         origin: Origin::direct(namespace, Protocol::Resp2),
         slot: slot_of(key),
         command: LogCommand::Client { namespace, command, args },
-        is_essential: false,
     };
     write.run().await
 }

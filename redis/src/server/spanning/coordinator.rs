@@ -23,7 +23,7 @@ use crate::machine::LogCommand;
 use crate::server::Context;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::driver::RouteWait;
-use crate::server::leader::indexing;
+use crate::server::leader::{eviction, indexing};
 use crate::server::remote::Origin;
 use crate::server::routing::destination::Destination;
 use crate::server::routing::refusals::abandoned;
@@ -55,6 +55,16 @@ pub(crate) async fn run(
         return Ok(Err(NoRoute::Refused(Reply::clone(refusal))));
     }
     let context = &link.context;
+    if let Some(limit) = eviction::limit_to_wait_for(context, group.origin.namespace) {
+        let requests = Vec::from_iter(&group.requests.commands);
+        let waited = Box::pin(link.while_open(eviction::wait(context, &limit, &requests))).await?;
+        // Only the first request is refused, and the caller comes back with the others.
+        if let Err(error) = waited
+            && requests.first().is_some_and(|first| eviction::may_add_data(first))
+        {
+            return Ok(Err(NoRoute::Refused(error.reply())));
+        }
+    }
     if indexing::may_wait(context, group.requests.commands.iter()) {
         let writes = group.requests.commands.iter().filter(|command| !is_read_only(command));
         let writes = Vec::from_iter(writes.map(|command| (group.origin.namespace, command)));

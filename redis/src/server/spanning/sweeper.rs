@@ -98,8 +98,7 @@ async fn sweep(context: Arc<Context>, id: TransactionId, keys: Vec<Bytes>) {
     if !is_in_the_way && is_running(&context, id).await {
         return;
     }
-    let origin =
-        Origin { namespace: 0, protocol: Protocol::Resp2, is_proxied: true, is_readonly: false };
+    let origin = Origin { is_proxied: true, ..Origin::direct(0, Protocol::Resp2) };
     if settle(&Participants::new(context, origin), id, keys).await.is_ok() {
         tracing::debug!(transaction = %id, "settled a transaction for its coordinator");
     }

@@ -25,7 +25,7 @@ use prost::Message;
 pub use self::offline::Offline;
 use self::replayer::Failure;
 pub use super::search::verify::{IndexReport, verify_indexes};
-use crate::server::Context;
+use crate::server::{Context, stored_bytes};
 
 /// Carries out a tool's request, and returns the encoded response. It blocks meanwhile.
 pub(super) fn answer(context: &Context, question: Question) -> Result<Vec<u8>, Failure> {
@@ -73,6 +73,10 @@ pub(super) fn answer(context: &Context, question: Question) -> Result<Vec<u8>, F
         ToolRequest::ReadFeed(it) => Ok(feed::read(context, &it)?),
         ToolRequest::FeedNow(it) => Ok(feed::reply(context, feed::now(context, it))),
         ToolRequest::FeedOldest(()) => Ok(feed::reply(context, feed::oldest(context))),
+
+        ToolRequest::ReportStoredBytes(()) => {
+            Ok(runtime.block_on(stored_bytes::report(context)).encode_to_vec())
+        }
     }
 }
 

@@ -98,6 +98,8 @@ pub enum Role {
     ReadsFeed,
     /// Takes a step of a transaction that spans Regions.
     Coordinates,
+    /// Only asks about its keys, which is no use of them for eviction.
+    NoTouch,
     /// May store more than it frees, although it lacks the flag `DenyOom`.
     MayGrow,
     /// The connection runs it on search indexes, and checks its user against their prefixes.

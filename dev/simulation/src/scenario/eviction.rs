@@ -1,0 +1,25 @@
+//! What a seed draws for eviction.
+
+use fastrand::Rng;
+
+use super::{Plot, Scenario, Workload, pick};
+
+/// The `maxmemory` of the stores.
+pub const MAXMEMORY: u64 = 100_000;
+
+impl Scenario {
+    /// Runs only its workload, because the others rely on their keys with a deadline.
+    pub(super) fn draw_eviction(&mut self, seed: u64, rng: &mut Rng) {
+        match seed % 6 {
+            1 => self.follow((Plot::Reshaping, 5, 3), rng),
+            3 => self.follow((Plot::DeposedLeaders, 3, 3), rng),
+            5 => self.follow((Plot::SlowSnapshots, 4, 3), rng),
+            _ => {}
+        }
+        self.data_path.workloads = vec![Workload::Eviction];
+        let order = pick(rng, ["lru", "lfu", "random", "ttl"]);
+        let flags = &self.data_path.flags;
+        let flags = format!("{flags} --maxmemory {MAXMEMORY} --maxmemory-policy volatile-{order}");
+        self.data_path.flags = flags.trim().into();
+    }
+}

@@ -1,0 +1,134 @@
+//! Limits on stored bytes and eviction in real processes, with no other option changed.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use neokv_tests::bench::cache::Zipf;
+use neokv_tests::cluster::{Cluster, Options};
+use neokv_tests::process::Server;
+
+use crate::backup::{path, run};
+use crate::scenario::Scenario;
+use crate::support::{ask, check, info, show, until};
+
+const LIMIT: u64 = 500_000;
+
+/// Keys of 1,000 bytes that fill ten times the limit.
+const KEYS: u32 = 5000;
+
+fn value_of(key: &str) -> String {
+    "v".repeat(1000 - key.len())
+}
+
+/// The stored bytes that `namespace list` shows.
+fn listed(cluster: &Cluster, id: u32) -> Option<u64> {
+    let answer = cluster.neoctl("namespace list").unwrap();
+    let tenants = answer["answer"]["namespaces"].as_array().unwrap();
+    let mut all = tenants.iter().chain([&answer["answer"]["default"]]);
+    all.find(|it| it["id"] == id).and_then(|it| it["stored_bytes"].as_u64())
+}
+
+/// Whether some store gives a tenant a reply with this text.
+fn replies(cluster: &Cluster, token: &str, line: &str, text: &str) -> bool {
+    cluster.running().into_iter().any(|store| {
+        let client = &mut cluster.server(store).unwrap().connect().unwrap();
+        ask(client, &format!("AUTH {token}"));
+        ask(client, line).contains(text)
+    })
+}
+
+#[test]
+fn a_limit_survives_a_kill_and_a_restore() {
+    let mut server = Server::neokv(&[]).unwrap();
+    let client = &mut server.connect().unwrap();
+    for number in 0..3 {
+        assert_eq!(ask(client, &format!("HSET big field{number} {}", "v".repeat(100_000))), "1");
+    }
+    check(client, &[("CONFIG SET maxmemory 100kb", "OK")]);
+    let folder = tempfile::tempdir().unwrap();
+    let location = path(folder.path(), "backups");
+    run(&format!("--dir {} backup create {location}", server.data().display()));
+    let dir = path(folder.path(), "restored");
+    run(&format!("--dir {dir} restore {location} -w"));
+    server.kill().unwrap();
+    server.restart().unwrap();
+    for server in [server, Server::neokv_in(dir.as_ref(), &[]).unwrap()] {
+        let client = &mut server.connect().unwrap();
+        until("the hash is measured", || info(client, "memory", "stored_bytes") == 300_021);
+        assert!(ask(client, "SET k v").starts_with("-OOM "));
+        check(client, &[("DEL big", "1"), ("SET k v", "OK")]);
+    }
+}
+
+#[test]
+fn a_cache_keeps_to_its_limit_through_a_failover_beside_other_tenants() {
+    let mut cluster = Cluster::start(Options::default()).unwrap();
+    cluster.wait_until_whole().unwrap();
+    let limit = format!("--maxmemory={LIMIT}");
+    let options = [&limit, "--maxmemory-policy=allkeys-lru"];
+    cluster.put_limited_namespace(1, "cache", "blue", &options).unwrap();
+    cluster.put_limited_namespace(2, "full", "red", &["--maxmemory=1"]).unwrap();
+    let refusal = cluster.neoctl("namespace put 0 --maxmemory 1gb").unwrap_err().to_string();
+    assert!(refusal.contains("CONFIG SET maxmemory"), "{refusal}");
+    until("the tenant is full", || replies(&cluster, "red", "SET key value", "-OOM "));
+    assert!(replies(&cluster, "red", "INFO errorstats", "errorstat_OOM"));
+    cluster.client().insist(&["SET", "job", "1"]).unwrap();
+
+    let peak = AtomicU64::new(0);
+    let load = |cluster: &Cluster, seed| {
+        let mut cache = cluster.client().with_token("blue");
+        let mut random = fastrand::Rng::with_seed(seed);
+        let zipf = Zipf::new(KEYS);
+        for number in 0..700 {
+            let key = format!("k{}", zipf.draw(&mut random));
+            cache.insist(&["SET", &key, &value_of(&key)]).unwrap();
+            if number % 20 == 0 {
+                let text = show(&cache.insist(&["INFO", "memory"]).unwrap());
+                let stored = text.split("stored_bytes:").nth(1).unwrap();
+                let digits = stored.split(|it: char| !it.is_ascii_digit()).next().unwrap();
+                peak.fetch_max(digits.parse().unwrap(), Ordering::Relaxed);
+            }
+        }
+    };
+    for round in 0..2 {
+        std::thread::scope(|scope| {
+            for client in 0..4 {
+                let (load, cluster) = (&load, &cluster);
+                scope.spawn(move || load(cluster, 4 * round + client));
+            }
+        });
+        // The clients repeat a refused write, so only the stores can tell that there was none.
+        for code in ["errorstat_OOM", "errorstat_BUSY"] {
+            assert!(!replies(&cluster, "blue", "INFO errorstats", code), "{code}");
+        }
+        if round == 0 {
+            cluster.kill(cluster.busiest().unwrap()).unwrap();
+        }
+    }
+    assert!(peak.into_inner() <= LIMIT * 115 / 100);
+    let leader = cluster.busiest().unwrap();
+    let client = &mut cluster.server(leader).unwrap().connect().unwrap();
+    check(client, &[("AUTH blue", "OK")]);
+    let stored = 1000 * ask(client, "DBSIZE").parse::<u64>().unwrap();
+    assert!(stored.abs_diff(LIMIT) <= LIMIT * 15 / 100, "{stored}");
+    until("the list has them", || {
+        listed(&cluster, 1).is_some_and(|it| it.abs_diff(stored) < 50_000)
+    });
+    assert_eq!([listed(&cluster, 0), listed(&cluster, 2)], [Some(4), Some(8)]);
+}
+
+#[test]
+fn a_restored_cluster_has_the_limits_and_the_bytes_of_its_tenants() {
+    let folder = tempfile::tempdir().unwrap();
+    let location = path(folder.path(), "backups");
+    let meta = |cluster: &Scenario| format!("--meta {} --timeout 30s", cluster.meta_addresses());
+    let source = Scenario::with_meta(&[], &[]);
+    source.put_limited_namespace(2, "full", "red", &["--maxmemory=1"]).unwrap();
+    source.client().with_token("red").insist(&["SET", "key", "value"]).unwrap();
+    run(&format!("{} backup create {location} --max-pause 2s", meta(&source)));
+    drop(source);
+
+    let target = Scenario::with_meta(&[], &[]);
+    run(&format!("{} restore {location} -w", meta(&target)));
+    until("the key is measured", || listed(&target, 2) == Some(8));
+    until("the tenant is full", || replies(&target, "red", "SET key value", "-OOM "));
+}
