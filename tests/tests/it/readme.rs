@@ -139,7 +139,7 @@ fn a_cluster_does_what_the_readme_says() {
 
 #[test]
 fn the_recipe_for_high_availability_replaces_one_redis_server() {
-    let recipe = section("docs/applications.md", "Replacing one Redis server");
+    let recipe = section("docs/deployment.md", "Replacing one Redis server");
     let between = |start, end| recipe.split_once(start).unwrap().1.split(end).next().unwrap();
     let flags: Vec<&str> = between("start every store with `", "`").split(' ').collect();
     let mut cluster = Scenario::start(1, &flags);

@@ -6,7 +6,7 @@ pub(super) const GENERAL: &[(&str, &str)] = &[
         "Multi-key commands",
         "Unless the stores are proxies outside cluster mode, the keys of a command, transaction or \
          script in a cluster must [share a slot or a \
-         Region](applications.md#keys-that-can-be-used-together).",
+         Region](deployment.md#keys-that-can-be-used-together).",
     ),
     (
         "Unknown outcomes",
@@ -28,7 +28,7 @@ pub(super) const GENERAL: &[(&str, &str)] = &[
         "Blocking commands",
         "Waiters are served in order of arrival, except through a proxy. They keep waiting across \
          a failover, but a pop that was being committed may fail with `ERR outcome unknown`. See \
-         [Blocking commands](applications.md#blocking-commands).",
+         [Blocking commands](messaging.md#blocking-commands).",
     ),
     (
         "Keyspace notifications",

@@ -24,7 +24,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "client|list client|kill client|unblock",
-        "Cover the clients of [all stores](applications.md#clients-of-other-stores) with \
+        "Cover the clients of [all stores](clients.md#clients-of-other-stores) with \
          `--proxy`, and otherwise those of this node.",
     ),
     (
@@ -58,7 +58,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "Affects only the client's namespace. `ASYNC` and `SYNC` behave the same. A flush is \
          atomic wherever any keys work together, and otherwise per Region. If only some Regions \
          were flushed, the reply is `ERR outcome unknown`. \
-         Transactions and scripts can flush [within limits](applications.md#databases).",
+         Transactions and scripts can flush [within limits](deployment.md#databases).",
     ),
     (
         "info",
@@ -82,7 +82,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
          [names the leader](clients.md#sentinel), and so does `INFO` with `--sentinel-port`.",
     ),
     ("importmode", "Only in NeoKV, for [`neoctl import`](migrate.md#without-downtime)."),
-    ("timestamp", "Only in NeoKV: see [Timestamps](applications.md#timestamps)."),
+    ("timestamp", "Only in NeoKV: see [Timestamps](clients.md#timestamps)."),
     ("sentinel", "Every store answers it, for [discovery only](clients.md#sentinel)."),
     (
         "sync replconf",
@@ -227,7 +227,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("script|kill function|kill", "Also ends a script that has written, and discards its writes."),
     (
         "publish spublish pubsub",
-        "Messages reach every store. The counts cover [all stores](applications.md#pubsub) with \
+        "Messages reach every store. The counts cover [all stores](messaging.md#pubsub) with \
          `--proxy`, and otherwise this node, as in Redis Cluster.",
     ),
     (
