@@ -1,4 +1,4 @@
-//! The README's section on clusters and the recipe for high availability, command by command, as
+//! The quick start's cluster tour and the recipe for high availability, command by command, as
 //! somebody new would type them; and the README's figures.
 
 use std::os::unix::fs::MetadataExt as _;
@@ -11,7 +11,7 @@ use crate::permissions::{exposed, unmasked};
 use crate::scenario::Scenario;
 use crate::support::{check, until};
 
-/// Where the README's cluster has its first port.
+/// Where the tour's cluster has its first port.
 const PORT: u16 = 7001;
 
 /// A command, and what it prints. Nothing means: whatever it prints, it succeeds.
@@ -51,7 +51,7 @@ fn shows(expected: &str, printed: &str) -> bool {
     stable.all(|line| printed.lines().any(|it| it.split_whitespace().eq(line.split_whitespace())))
 }
 
-/// A command for the cluster at this first port. In one pass: 27201 contains a port of the README.
+/// A command for the cluster at this first port. In one pass: 27201 contains a port of the tour.
 fn move_ports(command: &str, first: u16) -> String {
     let words = command.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
     let moved = |word: &str| match word.parse().map(|port: u16| port.wrapping_sub(PORT)) {
@@ -91,8 +91,8 @@ fn start() -> (Running, u16) {
 }
 
 #[test]
-fn a_cluster_does_what_the_readme_says() {
-    let steps = steps(&section("README.md", "A cluster"));
+fn a_cluster_does_what_the_quick_start_says() {
+    let steps = steps(&section("docs/quickstart.md", "A cluster"));
     assert!(steps.len() > 5, "{steps:?}");
     let (mut cluster, port) = start();
     let programs = built_binary("neoctl").unwrap();

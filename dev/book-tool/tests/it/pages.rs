@@ -52,7 +52,7 @@ fn the_site_groups_the_manual_as_the_readme_does() {
     let mut items = Vec::new();
     site::preprocess(root(), &mut items).unwrap_or_else(|fault| panic!("{fault}"));
     assert_eq!(items[0]["Chapter"]["path"], "index.md");
-    assert_eq!(items[2]["Chapter"]["path"], "manual/docs/status.md");
+    assert_eq!(items[2]["Chapter"]["path"], "manual/docs/quickstart.md");
     let parts: Vec<&str> = items.iter().filter_map(|item| item["PartTitle"].as_str()).collect();
     let expected = "Start, Use, Operate, Reference, Develop, The book, The labs, Appendix";
     assert_eq!(parts.join(", "), expected);
