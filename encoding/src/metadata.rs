@@ -67,10 +67,13 @@ const RANKED_HASH: u8 = CHUNKED;
 /// Set in `flags` of a collection whose elements are in its record.
 const PACKED: u8 = 0x10;
 
-const FLAGS: &Field =
-    &Field::new("flags", "0x80 (64-bit format) plus the type; 0x40 marks a chunked string")
-        .show(show_flags)
-        .evidence(evidence::tag);
+const FLAGS: &Field = &Field::new(
+    "flags",
+    "0x80 (64-bit format) plus the type; 0x10 marks packed elements, 0x20 side rows, and 0x40 \
+     chunks or a hash's rank index",
+)
+.show(show_flags)
+.evidence(evidence::tag);
 const EXPIRE_MS: &Field =
     &Field::new("expire_ms", "expiry time (0 = no expiry); an expired key is treated as missing")
         .show(show::expiry)

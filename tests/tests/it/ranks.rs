@@ -49,7 +49,7 @@ fn ranks_are_those_of_redis_while_an_index_is_built_and_after_a_restart_and_a_re
     for connection in [&mut ours, &mut redis] {
         ask(connection, &format!("ZADD z{members}"));
     }
-    let has_index = |server: &Server| neoctl(server.data(), "dump-key z").contains("rank index");
+    let has_index = |server: &Server| neoctl(server.data(), "dump-key z").contains("· rank index");
     assert!(!has_index(&server));
     assert_eq!(ask(&mut ours, "ZRANK z m10000"), ask(&mut redis, "ZRANK z m10000"));
     until("the build", || has_index(&server));
