@@ -8,6 +8,8 @@
 //! A [`Surveyor`] keeps its sessions and the events that it has heard. So the next survey costs
 //! each store one call that reads no row, and what a store has said outlives it.
 
+mod calls;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -19,6 +21,7 @@ use neokv_inspect::{Source, raft};
 use neokv_meta::api::DescribeReply;
 use neokv_meta::decide::regions::{is_merged, owners};
 
+use self::calls::Calls;
 use crate::cluster::Cluster;
 use crate::concurrent::each;
 use crate::error::CliError;
@@ -43,6 +46,8 @@ pub struct Survey {
     pub problem: Option<String>,
     /// The stores by id; `None` for one that gives no answer.
     pub stores: BTreeMap<u64, Option<Clients>>,
+    /// The process IDs of the stores that answer.
+    pub pids: BTreeMap<u64, u32>,
     /// The Regions by id.
     pub regions: BTreeMap<u64, Region>,
 }
@@ -170,6 +175,7 @@ impl Survey {
     }
 
     fn add(&mut self, status: StoreStatus) {
+        self.pids.insert(status.store, status.pid);
         self.stores.insert(status.store, Some(status.clients.unwrap_or_default()));
         for replica in status.replicas {
             let Ok(descriptor) = Descriptor::decode(&replica.descriptor) else { continue };
@@ -185,6 +191,7 @@ pub struct Surveyor {
     cluster: Option<Cluster>,
     /// By store; `None` stands for the only one.
     sessions: BTreeMap<Option<u64>, Watched>,
+    calls: Calls<Heard>,
     timelines: BTreeMap<u64, Arc<Timeline>>,
     /// By Region, the peer that has told the last survey that it leads.
     leaders: BTreeMap<u64, u64>,
@@ -224,8 +231,21 @@ impl Surveyor {
     /// The options do not go together.
     pub fn new(target: &Target) -> Result<Surveyor, CliError> {
         let cluster = target.asks_cluster()?.then(|| target.open_cluster()).transpose()?;
-        let (sessions, timelines, leaders) = Default::default();
-        Ok(Surveyor { target: target.clone(), cluster, sessions, timelines, leaders, dead: None })
+        Ok(Surveyor {
+            target: target.clone(),
+            cluster,
+            sessions: BTreeMap::new(),
+            calls: Calls::new(),
+            timelines: BTreeMap::new(),
+            leaders: BTreeMap::new(),
+            dead: None,
+        })
+    }
+
+    /// Makes its surveys fit a live view: a store of a cluster whose answer is much later than
+    /// usual counts as unreachable, so that the others are shown as they are now.
+    pub fn keep_live(&mut self) {
+        self.calls.is_live = true;
     }
 
     /// Asks everybody.
@@ -267,12 +287,19 @@ impl Surveyor {
             survey.note(region.descriptor.clone());
         }
         survey.stores = known.present_stores().map(|store| (store.id, None)).collect();
+        for (id, heard) in self.calls.take_late() {
+            // Its session and events are kept, but its state is old.
+            self.take_in(Some(id), heard, &mut Survey::default());
+        }
         let mut sessions = std::mem::take(&mut self.sessions);
-        let stores = survey.stores.keys().map(|id| (Some(*id), sessions.remove(&Some(*id))));
-        let heard = each(stores, |(id, watched)| {
-            Some((id, hear(watched, &self.target.on_store(id)).ok()??))
-        });
-        heard.into_iter().flatten().for_each(|(id, heard)| self.take_in(id, heard, &mut survey));
+        for &id in survey.stores.keys() {
+            let watched = sessions.remove(&Some(id));
+            let target = self.target.on_store(Some(id));
+            self.calls.start(id, move || hear(watched, &target).ok()?);
+        }
+        for (id, heard) in self.calls.wait() {
+            self.take_in(Some(id), heard, &mut survey);
+        }
         let leader = |it: &Region| Some((it.descriptor.id, it.replicas.get(&it.leader()?)?.peer));
         self.leaders = survey.regions.values().filter_map(leader).collect();
         self.remember(DescribeReply::clone(&known.reply));

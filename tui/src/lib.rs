@@ -104,6 +104,7 @@ fn run(args: &Args) -> Result<i32, CliError> {
     let mut poller = Poller::new(&capture.target)?;
     let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
     if !args.once && !is_dumb && io::stdin().is_terminal() && io::stdout().is_terminal() {
+        poller.keep_live();
         let options = terminal::Options { interval: args.interval, panics: args.panic };
         return terminal::run(model, capture, poller, options)
             .map_err(|why| CliError::local("use the terminal", why));

@@ -76,6 +76,11 @@ impl Poller {
         })
     }
 
+    /// Stops waiting for stores that hang; see [`Surveyor::keep_live`].
+    pub fn keep_live(&mut self) {
+        self.surveyor.keep_live();
+    }
+
     /// Queries every server.
     ///
     /// # Errors

@@ -242,3 +242,36 @@ fn the_events_of_a_merged_region_remain() {
     let screen = program.export(Format::Text);
     assert!(screen.contains("Region 2 → 2 + 3 at slot 9000"), "{screen}");
 }
+
+#[test]
+fn an_outage_is_shown_while_it_lasts_although_the_leader_hangs() {
+    let mut cluster = Playground::temporary().unwrap();
+    cluster.start_cluster(1, 1).unwrap();
+    let mut target = cluster.target();
+    // No poll may wait for this.
+    target.cluster.timeout = Duration::from_secs(3600);
+    let mut poller = Poller::new(&target).unwrap();
+    poller.keep_live();
+    let mut program = Program::new();
+    program.0.ask = Box::new(busy::answer);
+    let mut await_health = |health: &str| {
+        let mut poll = || {
+            let poll = poller.poll(0).unwrap();
+            let leader = poll.0.regions.values().next().unwrap().leader();
+            program.0.polled(0, Ok(poll));
+            let screen = program.export(Format::Text);
+            screen.lines().nth(1).unwrap().contains(health).then_some(leader)
+        };
+        until(health, || Ok(poll())).unwrap()
+    };
+    let leader = await_health("HEALTHY").unwrap();
+    // With a follower, so that the outage lasts until the test ends it.
+    let [leader, follower] = [leader, leader % 3 + 1].map(|store| format!("store-{store}"));
+    cluster.process(&leader).unwrap().set_paused(true);
+    cluster.process(&follower).unwrap().set_paused(true);
+    assert_eq!(await_health("UNAVAILABLE"), None);
+    cluster.process(&follower).unwrap().set_paused(false);
+    assert!(await_health("DEGRADED").is_some());
+    cluster.process(&leader).unwrap().set_paused(false);
+    await_health("HEALTHY");
+}

@@ -29,6 +29,7 @@ pub fn survey(second: u64) -> Survey {
         asked: "10.0.0.1:8010 (live cluster)".into(),
         kind: SourceKind::Cluster,
         problem: None,
+        pids: Default::default(),
         stores: (1..=3)
             .map(|store| (store, is_up(store, second).then(|| clients(store))))
             .collect(),
