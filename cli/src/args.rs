@@ -9,6 +9,7 @@ mod changes;
 mod diagnose;
 mod directory;
 mod encode;
+mod help;
 mod interactive;
 mod live;
 mod storage;
@@ -37,13 +38,14 @@ pub use self::directory::{Annotate, DumpKey, EntryAt, Get, Raft, RaftLog, Time};
 pub use self::encode::{
     CollectionArgs, CollectionValue, DataKey, Encode, EncodedValue, StringValue, SystemKey,
 };
-pub use self::interactive::Interactive;
+pub use self::interactive::{Interactive, PlaygroundArgs};
 pub use self::live::{
     Meta, OnStore, PutNamespace, Recover, Region, RegionChange, Scheduling, Store,
 };
 pub(crate) use self::live::{NamespaceAction, StoreAction};
 pub use self::storage::{Cf, Sst, Storage};
 pub use self::traffic::{Bench, RedisCommand, Top, Trace};
+pub(crate) use self::traffic::{Culprits, Sampling};
 pub(crate) use self::transfer::Migration;
 pub use self::transfer::{Export, Import, ImportUsers};
 pub use self::web::Web;
@@ -161,7 +163,7 @@ impl Invocation {
     /// # Errors
     /// It is wrong, or asks for help.
     pub fn read(command: clap::Command, line: &[OsString]) -> Result<Invocation, clap::Error> {
-        let matches = with_short_help(command).try_get_matches_from(line);
+        let matches = help::grouped(with_short_help(command)).try_get_matches_from(line);
         let matches = matches.map_err(|error| input::without_secret(error, line))?;
         let mut read = Invocation::from_arg_matches(&matches)?;
         read.args.target.note_given(&matches);

@@ -117,7 +117,7 @@ codes! {
         "neoctl connects to neostore on its --store-port and to neometa on its --bind address, \
          using the cluster's certificates. Servers close sessions that are idle for a minute.";
     REDIS = "NEO-C-0007", CannotOpen, "A request to a store's Redis port failed",
-        "The trace, bench and import commands connect as Redis clients. Use --redis-ca for TLS, \
+        "The commands trace, top, bench and import are Redis clients. Use --redis-ca for TLS, \
          and --password-file or NEOKV_PASSWORD for a password or token. A write that got no reply \
          may still have been applied. export --to has options of its own for its target.";
     CUT_OVER = "NEO-C-0008", NoAnswer, "The cut-over did not happen",

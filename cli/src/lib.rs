@@ -219,7 +219,7 @@ fn answer(
                 learn::console::run_lessons(args, lesson.as_deref(), environment)
             }
             Interactive::Quiz { seed } => learn::console::run_quiz(args, *seed, environment),
-            Interactive::Playground { port } => playground::execute(args, *port, environment),
+            Interactive::Playground(options) => playground::execute(args, options, environment),
         },
         (Action::Web(options), _) => web::run(args, *options, environment),
         _ => command::execute(args, action, environment),

@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, watch};
 use self::faults::Faults;
 use self::process::Scratch;
 pub use self::process::{Process, program};
-use crate::args::Globals;
+use crate::args::{Globals, PlaygroundArgs};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -57,6 +57,8 @@ pub struct Playground {
     meta: Vec<String>,
     /// The file with the cluster secret, without which the cluster takes no users or tokens.
     secret: Option<SecretFile>,
+    /// Further options of every store.
+    pub(crate) common_options: Vec<String>,
     /// Further options of stores that have not started yet, by number.
     store_options: BTreeMap<u16, Vec<String>>,
     /// The servers that were killed and restarted while the cluster was starting.
@@ -75,8 +77,17 @@ impl Playground {
     }
 
     fn new(dir: PathBuf, port: u16, scratch: Option<Scratch>) -> Playground {
-        let (processes, meta, store_options, restarted) = Default::default();
-        Playground { processes, scratch, dir, port, meta, secret: None, store_options, restarted }
+        Playground {
+            processes: BTreeMap::new(),
+            scratch,
+            dir,
+            port,
+            meta: Vec::new(),
+            secret: None,
+            common_options: Vec::new(),
+            store_options: BTreeMap::new(),
+            restarted: Vec::new(),
+        }
     }
 
     /// Starts `neokv` as store 1, with further options.
@@ -89,8 +100,9 @@ impl Playground {
         self.add("store-1", "neokv", options.collect()).start()
     }
 
-    /// Starts so many meta servers and three stores, and waits until they serve. The first start
-    /// makes so many Regions. A server that is killed meanwhile is restarted at once.
+    /// Starts so many meta servers and the stores, and waits until they serve. The first start
+    /// makes three stores and so many Regions. A server that is killed meanwhile is restarted at
+    /// once.
     ///
     /// # Errors
     /// One of them does not start.
@@ -119,15 +131,21 @@ impl Playground {
         std::fs::write(&begun, "")
             .map_err(|why| CliError::local(format!("write {}", begun.display()), why))?;
         // One after the other, so that their ids are their numbers.
-        for number in 1..=3 {
-            self.store(number).spawn()?;
-            self.await_ready(&format!("store-{number}"))?;
+        for number in 1..=MEMBERS {
+            let is_wanted = match self.has_had(number) {
+                true => !until("the meta servers answer", || Ok(self.was_removed(number).ok()))?,
+                false => number <= 3,
+            };
+            if is_wanted {
+                self.store(number).spawn()?;
+                self.await_ready(&format!("store-{number}"))?;
+            }
         }
-        self.supervise_until("the cluster is serving", |it| Ok((1..=3).all(|n| it.serves(n))))?;
+        self.supervise_until("the cluster is serving", |it| Ok(it.stores().all(|n| it.serves(n))))?;
         // Tools ask the meta servers, which hear of a leader a moment after its election.
         self.supervise_until("every Region has reported a leader", |it| {
-            let known = it.target().model();
-            Ok(known.is_ok_and(|known| known.regions.values().all(|it| it.leader.is_some())))
+            let Ok(known) = it.target().model() else { return Ok(false) };
+            Ok(!known.regions.is_empty() && known.regions.values().all(|it| it.leader.is_some()))
         })?;
         // A server that was restarted in the meantime may still be starting.
         self.supervise_until("all servers are ready", |it| {
@@ -159,7 +177,38 @@ impl Playground {
     fn serves(&self, number: u16) -> bool {
         let info = Connection::open(&self.address(number), &Credentials::default(), PATIENCE)
             .and_then(|mut it| it.call(&["CLUSTER", "INFO"]));
-        info.is_ok_and(|info| info.as_text().is_some_and(|text| text.contains("cluster_state:ok")))
+        // Outside cluster mode, or with a password, the store does not tell.
+        let is_ok = |text: &str| text.contains("cluster_state:ok");
+        info.is_ok_and(|info| info.is_error() || info.as_text().is_some_and(is_ok))
+    }
+
+    /// The numbers of its stores, which are also their ids.
+    fn stores(&self) -> impl Iterator<Item = u16> {
+        (1..=MEMBERS).filter(|number| self.processes.contains_key(&format!("store-{number}")))
+    }
+
+    /// Whether a store with this number has ever run in its folder.
+    fn has_had(&self, number: u16) -> bool {
+        self.dir.join(format!("store-{number}")).exists()
+    }
+
+    /// Whether `store remove` has taken a store out of the cluster. It would refuse to run.
+    fn was_removed(&self, number: u16) -> Result<bool, CliError> {
+        let known = self.target().model()?;
+        Ok(known.stores.get(&number.into()).is_some_and(|store| store.record.left))
+    }
+
+    /// The number of the next store to add.
+    fn next_store(&self) -> Result<u16, CliError> {
+        let number = (1..=MEMBERS).find(|number| !self.has_had(*number)).ok_or_else(|| {
+            let why = format!("this playground has had {MEMBERS} stores, which is the maximum");
+            CliError::usage("failed to add a store", why, "start another one with a new --dir")
+        })?;
+        let port = self.port + number - 1;
+        match [port, port + 100].into_iter().find(|port| is_taken(*port)) {
+            Some(port) => Err(in_use(port)),
+            None => Ok(number),
+        }
     }
 
     /// Starts one more store, with a number up to five.
@@ -183,6 +232,7 @@ impl Playground {
             format!("--store-port={}", port + 100),
         ];
         options.extend(self.protection());
+        options.extend(self.common_options.iter().cloned());
         options.extend(self.store_options.remove(&number).unwrap_or_default());
         self.add(&format!("store-{number}"), "neostore", options)
     }
@@ -240,6 +290,7 @@ impl Playground {
         ended: &mut BTreeMap<String, Instant>,
         environment: &mut Environment<'_>,
     ) -> Result<(), CliError> {
+        self.forget_removed(environment);
         for (name, process) in &mut self.processes {
             if process.was_ended()? {
                 environment.note(&format!(
@@ -254,6 +305,19 @@ impl Playground {
             }
         }
         Ok(())
+    }
+
+    /// Forgets the stores that have exited after `store remove`, which is no failure.
+    fn forget_removed(&mut self, environment: &mut Environment<'_>) {
+        for number in Vec::from_iter(self.stores()) {
+            let name = format!("store-{number}");
+            if self.processes.get_mut(&name).is_some_and(Process::has_failed)
+                && self.was_removed(number).unwrap_or(false)
+            {
+                environment.note(&format!("{name} was removed from the cluster"));
+                self.processes.remove(&name);
+            }
+        }
     }
 
     /// Prints how to use the cluster, and then supervises it and serves its console until a signal.
@@ -272,7 +336,9 @@ impl Playground {
         let console = Console::of_playground(&self.target(), Controls { requests, status })?;
         let (dir, meta) = (self.dir.display().to_string(), self.meta.join(","));
         let secret_file = self.secret.as_ref().map(|file| file.path().display().to_string());
-        let ready = Ready { dir, port: self.port, meta, console: console.url.clone(), secret_file };
+        let last_port = self.port + self.stores().last().unwrap_or(1) - 1;
+        let url = console.url.clone();
+        let ready = Ready { dir, port: self.port, last_port, meta, console: url, secret_file };
         Stream::new(args.output).print(&ready, None, environment)?;
         let mut ended = BTreeMap::new();
         // `None` after a signal. Requests run outside the runtime, because relays start their own.
@@ -301,6 +367,8 @@ struct Ready {
     dir: String,
     /// The Redis port of the first store.
     port: u16,
+    #[serde(skip)]
+    last_port: u16,
     /// As `--meta` takes it.
     meta: String,
     /// The address of the web console, with its token.
@@ -315,13 +383,13 @@ impl Answer for Ready {
 
     /// What to try, and a last line for scripts.
     fn page(&self, page: &mut Page) {
-        let Ready { dir, port, meta, console, secret_file } = self;
+        let Ready { dir, port, last_port, meta, console, secret_file } = self;
         let secret = secret_file.as_ref().map(|file| format!(" NEOKV_CLUSTER_SECRET_FILE={file}"));
         let secret = secret.unwrap_or_default();
         let programs = program("neoctl");
         let programs = programs.parent().unwrap_or(&programs).display();
         page.verbatim(&format!(
-            "The cluster is serving on ports {port} to {}. Data and logs are in {dir}.
+            "The cluster is serving on ports {port} to {last_port}. Data and logs are in {dir}.
 
 Web console: {console}
 
@@ -333,8 +401,7 @@ In another terminal:
     kill -9 $(cat {dir}/store-2/pid)    # fails over; restarts after {PAUSE:?}
 
 Ctrl-C stops the cluster; the data is kept for the next run.
-CLUSTER_READY port={port}",
-            port + 2
+CLUSTER_READY port={port}"
         ));
     }
 }
@@ -345,20 +412,21 @@ CLUSTER_READY port={port}",
 /// A port is taken, or a server does not start or ends by itself.
 pub(crate) fn execute(
     args: &Globals,
-    port: u16,
+    options: &PlaygroundArgs,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
+    let port = options.port;
     let dir =
         if args.target.given.dir { args.target.dir.clone() } else { "./neokv-cluster".into() };
+    let servers = format!("3 meta servers and {} stores in {}", options.stores, dir.display());
     if args.guard.dry_run {
-        let effect = format!("start six servers in {}, on ports from {port}", dir.display());
+        let effect = format!("start {servers}, on ports from {port}");
         return output::print(&Plan::new(effect), None, &args.output, environment);
     }
     if let Some(taken) = taken(port, 3) {
-        let why = format!("port {taken} is in use, possibly by a cluster that is already running");
-        return Err(CliError::usage("failed to start the cluster", why, "choose another --port"));
+        return Err(in_use(taken));
     }
-    environment.note(&format!("starting three meta servers and three stores in {}", dir.display()));
+    environment.note(&format!("starting {servers}"));
     neokv_engine::permissions::create_private_dir(&dir)
         .map_err(|why| CliError::local(format!("create {}", dir.display()), why))?;
     let mut playground = Playground::new(dir, port, None);
@@ -366,7 +434,11 @@ pub(crate) fn execute(
     if args.target.secret.cluster_secret.is_some() {
         environment.note("ignoring the cluster secret: a playground takes --cluster-secret-file");
     }
-    playground.start_cluster(3, 1)?;
+    playground.common_options.clone_from(&options.store_options);
+    playground.start_cluster(3, options.regions)?;
+    while playground.stores().count() < options.stores.into() {
+        playground.add_store(playground.next_store()?)?;
+    }
     for name in &playground.restarted {
         environment.note(&format!("{name} was stopped during startup and has been restarted"));
     }
@@ -386,8 +458,17 @@ fn ports(first: u16, members: u16) -> impl Iterator<Item = u16> {
 
 /// A port that so many stores and meta servers need, and on which somebody listens.
 fn taken(first: u16, members: u16) -> Option<u16> {
+    ports(first, members).find(|port| is_taken(*port))
+}
+
+fn is_taken(port: u16) -> bool {
     // Not by listening: a program that another thread starts would keep that port for a moment.
-    ports(first, members).find(|port| TcpStream::connect((Ipv4Addr::LOCALHOST, *port)).is_ok())
+    TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok()
+}
+
+fn in_use(port: u16) -> CliError {
+    let why = format!("port {port} is in use, possibly by a cluster that is already running");
+    CliError::usage("failed to start the cluster", why, "choose another --port")
 }
 
 /// Looks again and again until something is so.

@@ -1,5 +1,5 @@
-//! A Redis client, for `trace`, `bench` and the lessons: that of `import`, with the command line's
-//! options and errors.
+//! A Redis client, for `trace`, `top`, `bench` and the lessons: that of `import`, with the command
+//! line's options and errors.
 
 pub mod tls;
 
@@ -9,6 +9,7 @@ use std::time::Duration;
 use neokv_inspect::online::Clients;
 use neokv_migrate::redis as client;
 pub(crate) use neokv_migrate::redis::{encode, in_words, is_unserved, moved, with_brackets};
+use neokv_redis::command::connection::IDENTIFY_USER;
 use neokv_resp::client::Value;
 
 use crate::environment::Environment;
@@ -82,6 +83,22 @@ impl Connection {
         timeout: Duration,
     ) -> Result<Connection, CliError> {
         Connection::anonymous(address, credentials, timeout)?.log_in(credentials)
+    }
+
+    /// Like [`Connection::open`], but `None` unless the server is this process.
+    ///
+    /// An address such as 127.0.0.1 leads to another server from another machine, and that one must
+    /// not get the password.
+    pub(crate) fn to_process(
+        address: &str,
+        pid: u32,
+        credentials: &Credentials,
+        timeout: Duration,
+    ) -> Result<Option<Connection>, CliError> {
+        let mut client = Connection::anonymous(address, credentials, timeout)?;
+        let said = in_words(&client.call(&["AUTH", IDENTIFY_USER, ""])?);
+        let found = said.split("process_id:").nth(1).and_then(|rest| rest.split('\\').next());
+        (found == Some(&pid.to_string())).then(|| client.log_in(credentials)).transpose()
     }
 
     /// Connects, and sends nothing yet.

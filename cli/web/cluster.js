@@ -75,8 +75,8 @@ function summary({ kind, stores, regions, operators, playground }) {
 
 /** @param {Store} store @param {State} state */
 function storeCard(
-  { id, reachable, state, address, labels, faults = [] },
-  { kind, regions, playground },
+  { id, reachable, state, address, labels, drain = false, faults = [] },
+  { kind, regions, playground, writable },
 ) {
   const own = playground?.stores.find((it) => it.id === id);
   const notes = [
@@ -102,19 +102,34 @@ function storeCard(
     ),
     h("p", { class: "muted" }, about.filter(Boolean).join(" · ")),
     playground && storeButtons(playground, id),
+    writable && kind === "cluster" && drainButton(id, drain),
   );
+}
+
+/** @param {number} store @param {boolean} isDrained */
+function drainButton(store, isDrained) {
+  const text = isDrained ? "Serve" : "Drain";
+  const label = `${text} store ${store}`;
+  const title = isDrained ? "Let it hold replicas again" : "Move its replicas to the other stores";
+  const change = () => act(label, "action", { action: text.toLowerCase(), store });
+  return h("div", { class: "buttons" }, button(text, change, { title, label, changes: true }));
 }
 
 /** The changes that a user may ask for. @param {Region} region @param {State} state */
 function regionButtons({ id, slots }, { regions }) {
-  /** @param {string} text @param {string} label @param {object} body @param {boolean} off */
-  const make = (text, label, body, off) =>
-    button(text, () => act(label, "action", { region: id, ...body }), { off, title: label });
+  /** @param {string} text @param {string} label @param {object} body @param {string | false} why */
+  const make = (text, label, body, why) => {
+    const change = () => act(label, "action", { region: id, ...body });
+    const options = { off: why !== false, title: why || label, changes: true };
+    return [button(text, change, options), why && h("span", { class: "muted" }, why)];
+  };
   const at = Math.floor((slots.start + slots.end) / 2);
   const neighbour = regions.find((it) => it.slots.start === slots.end)?.id;
+  const noSplit = at === slots.start && "One slot cannot be split.";
+  const noMerge = !neighbour && "No Region follows it to merge with.";
   return [
-    make("Split", `Split Region ${id} at slot ${at}`, { action: "split", at }, at === slots.start),
-    make("Merge", `Merge Region ${id} with the next`, { action: "merge", neighbour }, !neighbour),
+    make("Split", `Split Region ${id} at slot ${at}`, { action: "split", at }, noSplit),
+    make("Merge", `Merge Region ${id} with the next`, { action: "merge", neighbour }, noMerge),
   ];
 }
 
@@ -124,7 +139,9 @@ function replicaLine(region, peer, mayChange) {
   const label = `Make store ${store} the leader of Region ${region.id}`;
   const transfer = () => act(label, "action", { action: "transfer", region: region.id, store });
   const offer =
-    mayChange && role === "follower" && button("make leader", transfer, { class: "link", label });
+    mayChange &&
+    role === "follower" &&
+    button("make leader", transfer, { class: "link", label, changes: true });
   return h("div", {}, `store ${store}: ${marked(role)}`, offer && [" · ", offer]);
 }
 

@@ -1,6 +1,6 @@
 // The Command view: follows a command from RESP to its rows.
 
-/** @import { Envelope, Source, Traced, View, Write } from "./types" */
+/** @import { Changed, Envelope, Source, Traced, Transaction, View, Write } from "./types" */
 import { Latest, request } from "./api.js";
 import { explained } from "./bytes.js";
 import {
@@ -29,8 +29,48 @@ const EXAMPLES = [
   "GET greeting",
 ];
 
-/** @param {Write} write @returns {[string, string, ...import("./dom.js").Child[]][]} */
-function writeSteps({ index, entry, commands, steps, rows, more }) {
+/**
+ * A title, a lesson and the content.
+ * @typedef {[string, string, ...import("./dom.js").Child[]]} Step
+ */
+
+/** @param {string} title @param {Changed} changed @returns {Step} */
+function rowsStep(title, { rows, more, note }) {
+  const changed = rows.slice(0, ROWS).map(({ change, family, key, value, summary }, at) => {
+    const explain = value && (() => explained(value.hex, { family, value: true, key: key.hex }));
+    return row([badge(change)], family, { key, summary }, explain, at === 0);
+  });
+  return [
+    title,
+    "They go to the row cache first, and to RocksDB a few seconds later.",
+    warnings(note ? [note] : []),
+    changed.length > 0 ? changed : empty("No row has changed."),
+    (more || rows.length > ROWS) && empty("More rows have changed than are shown."),
+  ];
+}
+
+/** @param {Transaction} transaction @returns {Step[]} */
+function transactionSteps(transaction) {
+  const entries = transaction.entries.map(({ region, index, name, what }) =>
+    h(
+      "tr",
+      {},
+      [region, index, name, what].map((it) => h("td", {}, it)),
+    ),
+  );
+  return [
+    [
+      "The command runs as a transaction across Regions",
+      `Its ID is ${transaction.id}. The client gets its reply after TXNCOMMIT.`,
+      h("div", { class: "scroll" }, table(["Region", "Entry", "Step", "Effect"], entries)),
+    ],
+    rowsStep("Applying the entries changes rows", transaction),
+  ];
+}
+
+/** @param {Write} write @returns {Step[]} */
+function writeSteps(write) {
+  const { index, entry, commands, steps } = write;
   const end = Math.max(1, ...steps.map((it) => it.microseconds));
   const times = steps.map(({ microseconds, what }) => {
     const bar = h("i", { class: "bar", style: { width: `${(microseconds / end) * 100}%` } });
@@ -39,10 +79,6 @@ function writeSteps({ index, entry, commands, steps, rows, more }) {
       {},
       [duration(microseconds), bar, what].map((it) => h("td", {}, it)),
     );
-  });
-  const changed = rows.slice(0, ROWS).map(({ change, family, key, value }, at) => {
-    const explain = value && (() => explained(value.hex, { family, value: true, key: key.hex }));
-    return row([badge(change)], family, key, explain, at === 0);
   });
   return [
     [
@@ -56,24 +92,20 @@ function writeSteps({ index, entry, commands, steps, rows, more }) {
       "The write is durable once a quorum has it on disk.",
       table(["After", "", "Step"], times, "steps"),
     ],
-    [
-      "Applying the entry changes rows",
-      "They go to the row cache first, and to RocksDB a few seconds later.",
-      changed.length > 0 ? changed : empty("No row has changed."),
-      (more || rows.length > ROWS) && empty("More rows have changed than are shown."),
-    ],
+    rowsStep("Applying the entry changes rows", write),
   ];
 }
 
 /** @param {Traced} traced */
-function story({ request, is_read, key, slot, region, store, redirects, reply, write }) {
+function story(traced) {
+  const { request, is_read, key, slot, region, store, redirects, reply } = traced;
   const route = facts([
     ["Key", h("code", {}, key.escaped)],
     ["Slot", slot],
     ["Region", region === null ? "none on this store" : `${region}, on store ${store}`],
     ...redirects.map((it) => /** @type {[string, string]} */ (["Redirect", it])),
   ]);
-  /** @type {ReturnType<typeof writeSteps>} */
+  /** @type {Step[]} */
   const steps = [
     [
       "The client sends RESP",
@@ -85,7 +117,8 @@ function story({ request, is_read, key, slot, region, store, redirects, reply, w
       "The slot is the CRC16 of the key, or of its {hash tag}, modulo 16,384.",
       route,
     ],
-    ...(write ? writeSteps(write) : []),
+    ...(traced.write ? writeSteps(traced.write) : []),
+    ...(traced.transaction ? transactionSteps(traced.transaction) : []),
   ];
   if (reply) {
     const lesson = is_read

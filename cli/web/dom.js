@@ -114,14 +114,22 @@ function update(old, wanted) {
 }
 
 /**
- * Makes a button. One that is off keeps its focus, which `disabled` would drop.
+ * Makes a button. One that is off keeps its focus, which `disabled` would drop. One that `changes`
+ * the cluster takes a double click as one click.
  * @param {string} text @param {() => unknown} action
- * @param {{ off?: boolean, title?: string, label?: string, class?: string }} options
+ * @param {{
+ *   off?: boolean, changes?: boolean, title?: string, label?: string, class?: string
+ * }} options
  */
 export function button(text, action, options = {}) {
-  const { off = false, title, label } = options;
+  const { off = false, changes = false, title, label } = options;
   const state = { "aria-disabled": off && "true", "aria-label": label, class: options.class };
-  return h("button", { type: "button", title, ...state, onclick: () => off || action() }, text);
+  /** @param {Event} event */
+  const onclick = (event) => {
+    const isRepeated = changes && event instanceof MouseEvent && event.detail > 1;
+    if (!off && !isRepeated) action();
+  };
+  return h("button", { type: "button", title, ...state, onclick }, text);
 }
 
 /**

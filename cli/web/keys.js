@@ -27,18 +27,18 @@ const DATABASE = 2 ** 24;
 
 /**
  * A row that is explained when it is first opened.
- * @param {Node[]} marks @param {string} family @param {Bytes} key
+ * @param {Node[]} marks @param {string} family @param {{ key: Bytes, summary: string }} stored
  * @param {(() => Node) | null} value @param {boolean} open
  */
-export function row(marks, family, key, value, open) {
+export function row(marks, family, { key, summary }, value, open) {
   const body = h("div");
   const ontoggle = () => {
     if (body.hasChildNodes()) return;
     const parts = [h("h3", {}, "Key"), explained(key.hex, { family })];
     body.append(...parts, ...(value ? [h("h3", {}, "Value"), value()] : []));
   };
-  const summary = h("summary", {}, marks, h("strong", {}, family), h("code", {}, key.escaped));
-  return h("details", { open, ontoggle }, summary, body);
+  const line = h("summary", {}, marks, h("strong", {}, family), h("code", {}, summary));
+  return h("details", { open, ontoggle }, line, body);
 }
 
 /** @param {string | null} type @param {Packed} packed */
@@ -71,12 +71,12 @@ function stored({ key, hashed, slot, region, type, state, expire, groups, packed
   ]);
   const storedGroups = groups.filter((it) => !it.packed);
   const rows = storedGroups.flatMap(({ family, role, rows, more }, group) => [
-    ...rows.map(({ key, value }, at) => {
+    ...rows.map(({ key, value, summary }, at) => {
       const marks = [badge(role, role === "live" ? "" : "warn")];
       return row(
         marks,
         family,
-        key,
+        { key, summary },
         () => inspector(value.hex, value.decoded),
         at === 0 && group < 2,
       );
@@ -144,6 +144,10 @@ export class KeysView {
   #filter = {};
   /** Counts the searches, so that an earlier one stops. */
   #asked = 0;
+  /** The cursors that lead to the page that is shown. @type {string[]} */
+  #starts = [];
+  /** The key whose rows are shown. @type {Key | null} */
+  #opened = null;
 
   root = h(
     "div",
@@ -162,9 +166,12 @@ export class KeysView {
     this.#stored.root,
   );
 
-  render() {
-    if (this.#asked === 0) this.#search();
+  enter() {
+    void this.#list(this.#starts);
+    if (this.#opened) void this.#open(this.#opened);
   }
+
+  render() {}
 
   #search() {
     const pattern = patternBytes(this.#pattern.value);
@@ -173,7 +180,9 @@ export class KeysView {
   }
 
   /** @param {Key} key */
-  async #open({ hex, namespace }) {
+  async #open(key) {
+    this.#opened = key;
+    const { hex, namespace } = key;
     await this.#stored.show(async () => {
       const { answer, problems } = await query("dump-key", { key: hex, namespace });
       return [warnings(problems), stored(answer)];
@@ -185,6 +194,7 @@ export class KeysView {
   /** Fills a page. @param {string[]} starts The cursors of all pages from the second to it. */
   async #list(starts) {
     const mine = ++this.#asked;
+    this.#starts = starts;
     /** @type {{ keys: Key[], problems: string[], cursor: string | null }} */
     const page = { keys: [], problems: [], cursor: starts.at(-1) ?? null };
     try {

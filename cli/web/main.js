@@ -36,7 +36,10 @@ function show() {
   }
   const [view, main] = [views.get(name), find("main")];
   if (!view) return main.replaceChildren(empty("Waiting for the first answer…"));
-  if (view.root.parentNode !== main) main.replaceChildren(view.root);
+  if (view.root.parentNode !== main) {
+    main.replaceChildren(view.root);
+    view.enter?.();
+  }
   view.render();
 }
 

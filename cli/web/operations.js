@@ -1,4 +1,4 @@
-// The Operations view: doctor's findings, latency, the slow log, hot keys, tenants and backups.
+// The Operations view: doctor's findings, latency, the slow log, the load, tenants and backups.
 
 /** @import { Answers, Percentiles, Source, View } from "./types" */
 /** @import { Child } from "./dom.js" */
@@ -46,8 +46,8 @@ function findings({ findings, unchecked }) {
 
 /** @param {Answers["slow-log"]} answer */
 function slowLog(answer) {
-  const rows = answer.map(({ at_ms, microseconds, store, client, command }) => [
-    h("span", { title: utc(at_ms) }, `${span(Date.now() - at_ms)} ago`),
+  const rows = answer.rows.map(({ time, microseconds, store, client, command }) => [
+    h("span", { title: utc(time.ms) }, `${span(Date.now() - time.ms)} ago`),
     duration(microseconds),
     store,
     h("code", { title: `from ${client}` }, command),
@@ -57,8 +57,23 @@ function slowLog(answer) {
 
 /** @param {Answers["hot-keys"]} answer */
 function hotKeys(answer) {
-  const rows = answer.map((it) => [h("code", {}, it.name), it.slot, amount(it.per_second)]);
+  const rows = answer.rows.map((it) => [
+    h("code", {}, it.key.escaped),
+    it.slot,
+    amount(it.commands_per_second),
+  ]);
   return listing(["Key", "Slot", "Commands/s"], rows, "No command named a key.");
+}
+
+/** @param {Answers["busy-clients"]} answer */
+function busyClients(answer) {
+  const rows = answer.rows.map((it) => [
+    it.address,
+    it.name,
+    it.store,
+    amount(it.commands_per_second),
+  ]);
+  return listing(["Client", "Name", "Store", "Commands/s"], rows, "No client sent a command.");
 }
 
 /** @param {Answers["tenants"]} answer */
@@ -90,11 +105,17 @@ async function fill(place, name, draw) {
   try {
     const { answer, problems } = await query(name, {});
     // An empty list is no all-clear if a store has not answered.
-    const isUnknown = problems.length > 0 && Array.isArray(answer) && answer.length === 0;
+    const isEmpty = answer instanceof Object && "rows" in answer && answer.rows.length === 0;
+    const isUnknown = problems.length > 0 && isEmpty;
     patch(place, warnings(problems), !isUnknown && draw(answer));
   } catch (error) {
     patch(place, failure(error));
   }
+}
+
+/** What is wrong, as one text to compare. @param {Source["state"]["health"]} health */
+function problemsOf(health) {
+  return JSON.stringify([health?.level, health?.findings.map((it) => it.what)]);
 }
 
 /** @implements {View} */
@@ -106,14 +127,16 @@ export class OperationsView {
   #hotKeys = h("div");
   #tenants = h("div");
   #backup = h("div");
-  /** The health at the last refresh. @type {string | undefined} */
-  #level;
+  #busyClients = h("div");
+  #sampled = h("span", { class: "muted" });
+  /** What was wrong at the last refresh; null if one is due. @type {string | null} */
+  #health = null;
   #isExamining = false;
 
   /** @param {Source} source */
   constructor(source) {
     this.source = source;
-    const sample = button("Sample for a second", () => fill(this.#hotKeys, "hot-keys", hotKeys), {
+    const sample = button("Sample for a second", () => this.#sample(), {
       off: source.state.kind === "directory",
     });
     const left = [
@@ -127,9 +150,10 @@ export class OperationsView {
       panel(
         "Hot keys",
         "A sample runs MONITOR on every store, which slows it meanwhile.",
-        h("div", {}, sample),
+        h("div", {}, sample, this.#sampled),
         this.#hotKeys,
       ),
+      panel("Busiest clients", "Sampled with the hot keys.", this.#busyClients),
     ];
     const columns = [left, right].map((panels) => h("div", { class: "stack" }, panels));
     this.root = h(
@@ -139,17 +163,32 @@ export class OperationsView {
         "div",
         { class: "toolbar" },
         this.#when,
-        button("Refresh", () => this.#refresh()),
+        button("Refresh", () => {
+          const wasSampled = this.#hotKeys.hasChildNodes();
+          this.#refresh();
+          if (wasSampled) void this.#sample();
+        }),
       ),
       h("div", { class: "columns even" }, columns),
     );
   }
 
+  /** The clients come second, so that the monitor of the keys is not among them. */
+  async #sample() {
+    patch(this.#sampled, ` Sampled at ${utc(Date.now())}.`);
+    patch(this.#busyClients);
+    await fill(this.#hotKeys, "hot-keys", hotKeys);
+    await fill(this.#busyClients, "busy-clients", busyClients);
+  }
+
   /** These queries cost more than a poll, so they are not repeated every second. */
   #refresh() {
     const { kind, health } = this.source.state;
-    this.#level = health?.level;
-    patch(this.#when, `Latency is live. The rest is from ${utc(Date.now())}.`);
+    this.#health = problemsOf(health);
+    patch(
+      this.#when,
+      `Latency is live. Findings, slow log, tenants and backup are from ${utc(Date.now())}.`,
+    );
     this.#isExamining = true;
     void fill(this.#doctor, "doctor", findings).then(() => (this.#isExamining = false));
     void fill(this.#backup, "last-backup", lastBackup);
@@ -159,10 +198,16 @@ export class OperationsView {
     else patch(this.#tenants, empty("The meta servers of a cluster know its tenants."));
   }
 
+  enter() {
+    this.#health = null;
+    // A sample slows the stores, so only the user starts one.
+    for (const place of [this.#sampled, this.#hotKeys, this.#busyClients]) patch(place);
+  }
+
   render() {
     const { health, stores } = this.source.state;
     // A query in progress would answer the next one too, with findings from before the change.
-    if (this.#level !== health?.level && !this.#isExamining) this.#refresh();
+    if (this.#health !== problemsOf(health) && !this.#isExamining) this.#refresh();
     /** @param {Percentiles | null | undefined} it */
     const cells = (it) => (it ? [it.p50, it.p99].map((ns) => duration(ns / 1000)) : ["–", "–"]);
     const rows = stores.map((it) => [

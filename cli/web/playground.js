@@ -12,7 +12,7 @@ export function storeButtons({ stores, relayed }, store) {
   const make = (text, title, off = false) => {
     const [action, label] = [text.toLowerCase(), `${text} store ${store}`];
     const body = action === "heal" ? { action } : { action, store };
-    return button(text, () => act(label, "playground", body), { off, title, label });
+    return button(text, () => act(label, "playground", body), { off, title, label, changes: true });
   };
   const isStopped = own.process === "stopped";
   const cut = relayed ? "Cut it off from the other stores" : "Enable partitions first";
@@ -31,12 +31,15 @@ export function storeButtons({ stores, relayed }, store) {
 
 /** @param {Playground} playground */
 export function playgroundButtons({ relayed, load }) {
+  const add = () => act("Add a store", "playground", { action: "add-store" });
   const text = load ? "Stop load" : "Add load";
   const relay = () => act("Restart the stores behind relays", "playground", { action: "relay" });
   return [
-    !relayed && button("Enable partitions (restarts the stores)", relay),
+    !relayed && button("Enable partitions (restarts the stores)", relay, { changes: true }),
+    button("Add a store", add, { changes: true }),
     button(text, () => act(text, "playground", { action: "load", on: !load }), {
       class: "primary",
+      changes: true,
       title: "Reads and writes, with a hot spot that moves",
     }),
   ];

@@ -31,8 +31,13 @@ class Player {
   #slider = h("input", {
     type: "range",
     "aria-label": "Simulated time",
-    oninput: () => this.#seek(this.trace.positionAt(Number(this.#slider.value))),
+    oninput: () => {
+      const ms = Number(this.#slider.value);
+      this.#seek(this.trace.positionAt(ms), ms);
+    },
   });
+  /** The time that is shown, if it is not that of the last event. @type {number | null} */
+  #ms = null;
   /** The timer, while it plays. @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
 
@@ -80,8 +85,9 @@ class Player {
     this.render();
   }
 
-  /** Stops playing, and moves. @param {number} position */
-  #seek(position) {
+  /** Stops playing, and moves. @param {number} position @param {number | null} ms */
+  #seek(position, ms = null) {
+    this.#ms = ms;
     clearTimeout(this.#timer);
     this.#timer = undefined;
     this.trace.seek(position);
@@ -94,6 +100,7 @@ class Player {
     const position = trace.positionAt(ms);
     if (position === trace.events.length || !this.root.isConnected) return this.#seek(position);
     this.#timer = setTimeout(() => this.#play(ms + FRAME_STEP_MS), FRAME_MS);
+    this.#ms = ms;
     trace.seek(position);
     this.render();
   }
@@ -121,6 +128,7 @@ class Player {
     const [stops, end] = [this.#stops(), trace.events.length];
     const previous = stops.findLast((it) => it < trace.position) ?? 0;
     const next = stops.find((it) => it > trace.position) ?? end;
+    const ms = this.#ms ?? trace.state.at_ms;
     const [isFirst, isLast] = [trace.position === 0, trace.position === end];
     patch(
       this.#buttons,
@@ -129,8 +137,8 @@ class Player {
       button("Step", () => this.#seek(next), { off: isLast, class: "primary" }),
       button("End", () => this.#seek(end), { off: isLast }),
       this.#timer === undefined
-        ? button("Play", () => this.#play(trace.state.at_ms + FRAME_STEP_MS), { off: isLast })
-        : button("Pause", () => this.#seek(trace.position)),
+        ? button("Play", () => this.#play(ms + FRAME_STEP_MS), { off: isLast })
+        : button("Pause", () => this.#seek(trace.position, ms)),
     );
     /** @param {string} name @param {View} view */
     const tab = (name, view) =>
@@ -144,10 +152,10 @@ class Player {
         name,
       );
     patch(this.#tabs, tab("Cluster", this.cluster), tab("Raft", this.raft));
-    this.#slider.value = String(Math.ceil(trace.state.at_ms / 100) * 100);
-    this.#slider.ariaValueText = trace.clock(trace.state.at_ms);
+    this.#slider.value = String(Math.ceil(ms / 100) * 100);
+    this.#slider.ariaValueText = trace.clock(ms);
     const text = this.#unit.value === "step" ? trace.describeStep() : trace.describeChanges();
-    patch(this.#now, h("b", {}, trace.clock(trace.state.at_ms)), " ", text);
+    patch(this.#now, h("b", {}, trace.clock(ms)), " ", text);
     if (this.view.root.parentNode !== this.#stage) this.#stage.replaceChildren(this.view.root);
     this.view.render();
   }
@@ -162,6 +170,7 @@ export class ReplayView {
     onchange: () => this.#load(this.#file.files?.[0]),
   });
   #about = h("span", { class: "grow" });
+  #problem = h("div");
   #body = h("div");
   root = h(
     "div",
@@ -174,6 +183,7 @@ export class ReplayView {
       ". The file stays in your browser.",
     ),
     h("div", { class: "toolbar" }, h("label", {}, "Trace ", this.#file), this.#about),
+    this.#problem,
     this.#body,
   );
   /** @type {Player | null} */
@@ -189,8 +199,7 @@ export class ReplayView {
   /** @param {Blob | undefined} file */
   async #load(file) {
     if (!file) return;
-    this.#player = null;
-    patch(this.#about, "Reading…");
+    patch(this.#problem, "Reading…");
     try {
       if (file.size > LARGEST_MIB * 2 ** 20) {
         throw new Failure({ message: `this file is larger than ${LARGEST_MIB} MiB` });
@@ -205,11 +214,12 @@ export class ReplayView {
         h("span", { class: "muted" }, ` ${scenario}`),
         violation && h("pre", { class: "failure", tabindex: 0 }, violation),
       );
+      patch(this.#problem);
       this.#body.replaceChildren(this.#player.root);
       this.render();
     } catch (error) {
-      patch(this.#about);
-      this.#body.replaceChildren(failure(error));
+      // The trace that was open stays.
+      patch(this.#problem, failure(error));
     }
   }
 

@@ -15,6 +15,7 @@ export interface Store {
   id: number;
   reachable: boolean;
   state: string | null;
+  drain?: boolean;
   address: string;
   labels: Record<string, string>;
   timings?: { latency: Percentiles | null; fsync: Percentiles | null } | null;
@@ -185,6 +186,8 @@ export interface Source {
 
 export interface View {
   root: HTMLElement;
+  /** Called when the view is opened, so that it asks again for what no poll brings. */
+  enter?(): void;
   render(): void;
 }
 
@@ -226,7 +229,7 @@ export interface Dump {
   groups: {
     family: string;
     role: string;
-    rows: { key: Bytes; value: Bytes & { decoded: Field } }[];
+    rows: { key: Bytes; value: Bytes & { decoded: Field }; summary: string }[];
     more: boolean;
     packed?: boolean;
   }[];
@@ -241,13 +244,23 @@ export interface Packed {
   elements: { subkey: Bytes; value: Bytes; score: string | null }[];
 }
 
-export interface Write {
+/** The rows that a command has changed. */
+export interface Changed {
+  rows: { change: string; family: string; key: Bytes; value: Bytes | null; summary: string }[];
+  more: boolean;
+  note?: string | null;
+}
+
+export interface Transaction extends Changed {
+  id: string;
+  entries: { region: number; index: number; name: string; what: string }[];
+}
+
+export interface Write extends Changed {
   index: number;
   entry: Bytes;
   commands: number;
   steps: { microseconds: number; kind: string; what: string }[];
-  rows: { change: string; family: string; key: Bytes; value: Bytes | null }[];
-  more: boolean;
 }
 
 export interface Traced {
@@ -261,6 +274,7 @@ export interface Traced {
   redirects: string[];
   reply: { text: string; is_error: boolean; microseconds: number } | null;
   write: Write | null;
+  transaction: Transaction | null;
 }
 
 /** The answer to each query of `/api/query`. */
@@ -272,13 +286,18 @@ export interface Answers {
   keys: { keys: Key[]; cursor: string | null; slot: number; types: string[] };
   doctor: { findings: (Finding & { severity: string })[]; unchecked: string[] };
   "slow-log": {
-    store: number;
-    at_ms: number;
-    microseconds: number;
-    command: string;
-    client: string;
-  }[];
-  "hot-keys": { name: string; slot: number; per_second: number }[];
+    rows: {
+      store: number;
+      time: { ms: number };
+      microseconds: number;
+      command: string;
+      client: string;
+    }[];
+  };
+  "hot-keys": { rows: { key: Bytes; slot: number; commands_per_second: number }[] };
+  "busy-clients": {
+    rows: { store: number; address: string; name: string; commands_per_second: number }[];
+  };
   tenants: {
     namespaces: {
       id: number;

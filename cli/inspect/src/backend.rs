@@ -21,6 +21,10 @@ pub(crate) trait Backend: Send + Sync {
         range: KeyRange,
         direction: Direction,
     ) -> Result<Box<dyn Rows + '_>>;
+    /// A forward cursor that will be read to its end, after about this many rows.
+    fn whole(&self, family: Family, range: KeyRange, _rows: u64) -> Result<Box<dyn Rows + '_>> {
+        self.cursor(family, range, Direction::Forward)
+    }
     fn live_rows(&self, family: Family, range: KeyRange) -> Result<LivePage>;
     fn storage(&self) -> Result<Storage>;
     /// At most `limit` rows of a file, and at least one if it has any from that key on.

@@ -10,6 +10,7 @@
 //! | `zset_score` | as in `subkey` | members by score |
 //! | `expire` | the one that the metadata names; others | live; stale |
 //! | | its lock, and the record of the holder | live, in a group each |
+//! | `default` | those of search indexes that name it | live, in a group for each index |
 //!
 //! The parts must agree: as many live rows as the metadata says, no chunk of a string behind its
 //! end, a row in `expire` for a key that expires. A disagreement is a problem of the answer.
@@ -21,6 +22,7 @@
 //! rows are read, and the walk jumps over the rest.
 
 mod expiries;
+mod indexes;
 mod locks;
 mod packed;
 mod side_rows;
@@ -212,10 +214,14 @@ impl KeyRow {
 /// # Errors
 /// The metadata record cannot be read. Damage elsewhere is a problem of the answer.
 pub fn read(source: &Source, user: UserKey, limit: usize) -> Result<KeyRows, InspectError> {
-    Ok(read_stored(source, user, limit)?.with_packed_rows(limit))
+    let mut dump = read_stored(source, user, limit)?.with_packed_rows(limit);
+    if let Err(error) = dump.add_index_rows(source, limit) {
+        dump.problems.push(error.in_one_line());
+    }
+    Ok(dump)
 }
 
-/// Like [`read`], with only the rows that are stored.
+/// Like [`read`], with only the rows that the key's commands have stored.
 pub fn read_stored(source: &Source, user: UserKey, limit: usize) -> Result<KeyRows, InspectError> {
     collect(source, user, limit, true)
 }

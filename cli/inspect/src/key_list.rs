@@ -165,24 +165,24 @@ pub fn search_in_batches(
     mut take: impl FnMut(Vec<KeySummary>),
 ) -> Result<KeyListing, InspectError> {
     let (mut list, mut problems) = (KeyListing::default(), Problems::default());
-    list.next = walk(parts, query, observer, &mut problems, |user, record, now_ms, _| {
+    list.next = walk(parts, query, observer, &mut problems, |user, record, source, _| {
         if list.keys.len() == BATCH {
             take(std::mem::replace(&mut list.keys, Vec::with_capacity(BATCH)));
         }
-        list.push(user, record, now_ms);
+        list.push(user, record, source.read_at_ms);
     })?;
     list.problems.extend(problems.sentences());
     Ok(list)
 }
 
-/// Hands `visit` each key of a query with its record and the time of the read. Returns the next key
+/// Hands `visit` each key of a query with its record and its store. Returns the next key
 /// if the walk has ended early.
 pub(crate) fn walk(
     parts: &[Part<'_>],
     query: &KeySearch,
     observer: Observer<'_>,
     problems: &mut Problems,
-    mut visit: impl FnMut(UserKey, &[u8], u64, &mut Problems),
+    mut visit: impl FnMut(UserKey, &[u8], &Source, &mut Problems),
 ) -> Result<Option<UserKey>, InspectError> {
     let (mut parts, mut taken) = (parts.to_vec(), 0);
     if query.direction == Direction::Reverse {
@@ -207,7 +207,7 @@ pub(crate) fn walk(
                         return Ok(Some(user));
                     }
                     taken += 1;
-                    visit(user, record, source.read_at_ms, problems);
+                    visit(user, record, source, problems);
                 }
                 Step::Take | Step::Skip => {}
             }

@@ -1,4 +1,4 @@
-//! The top-level commands, in the order in which help lists them.
+//! The top-level commands, which [`super::help`] lists by group.
 
 use clap::Subcommand;
 use clap_complete::Shell;
@@ -141,6 +141,15 @@ Examples:
     #[command(flatten)]
     Storage(Storage),
 
+    /// Find the hot keys, busiest clients and slow commands of all stores
+    ///
+    /// It asks the Redis ports, and covers the default namespace, not those of tenants.
+    #[command(subcommand, help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 top keys
+  neoctl --meta 10.0.0.1:8010 top clients
+  neoctl --meta 10.0.0.1:8010 top slow")]
+    Top(super::Culprits),
     /// Measure SET and GET throughput and latency
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:

@@ -197,7 +197,7 @@ Examples:
 Examples:
   neoctl keys sizes")]
     Sizes(FilterArgs),
-    /// List the largest keys of each type
+    /// List the keys of each type that have the most bytes; this reads all their elements
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl keys big --limit 3")]

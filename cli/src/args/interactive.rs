@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::{Subcommand, value_parser};
+use clap::{Args, Subcommand, value_parser};
 
 use super::TEMPLATE;
 
@@ -40,11 +40,28 @@ Examples:
     /// a server, it is restarted after 20 seconds. It also serves the web console, on a free port.
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
-  neoctl playground --port 9001 --dry-run")]
-    Playground {
-        /// Redis port of the first store; the cluster uses 3 consecutive ports starting at each of
-        /// PORT, PORT+100, PORT+200 and PORT+300
-        #[arg(long, default_value_t = 7001, value_parser = value_parser!(u16).range(1..=65_000))]
-        port: u16,
-    },
+  neoctl playground --port 9001 --dry-run
+  neoctl playground --regions 2 --dry-run -- --proxy --cluster-mode no")]
+    Playground(PlaygroundArgs),
+}
+
+/// Arguments of `playground`.
+#[derive(Clone, Debug, Args)]
+pub struct PlaygroundArgs {
+    /// Redis port of the first store; the cluster uses up to 5 consecutive ports starting at each
+    /// of PORT, PORT+100, PORT+200 and PORT+300
+    #[arg(long, default_value_t = 7001, value_parser = value_parser!(u16).range(1..=65_000))]
+    pub port: u16,
+    /// Minimum number of stores, from 3 to 5; those of an earlier run start too
+    #[arg(long, default_value_t = 3, value_name = "N")]
+    #[arg(value_parser = value_parser!(u16).range(3..=5))]
+    pub stores: u16,
+    /// Number of Regions that a new cluster starts with
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    #[arg(value_parser = value_parser!(u16).range(1..=1024))]
+    pub regions: u16,
+    /// Options for every store, as neostore --help lists them; with --proxy --cluster-mode no,
+    /// transactions can span Regions
+    #[arg(last = true, value_name = "STORE_OPTION")]
+    pub store_options: Vec<String>,
 }

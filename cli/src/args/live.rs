@@ -17,7 +17,7 @@ use crate::input::{SecretFile, data_dir, secret_file};
 pub(crate) enum StoreAction {
     #[command(flatten)]
     Manage(Store),
-    /// Wait until every store is ready and caught up, so that one can be restarted
+    /// Wait until drains have ended and every store has caught up, so that one can be stopped
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl --meta 10.0.0.1:8010 store wait")]

@@ -36,7 +36,7 @@ Examples:
 Examples:
   neoctl flush --dry-run")]
     Flush,
-    /// Compact a store's SST files to reclaim space from deleted data
+    /// Compact a store's SST files to reclaim space, and show what was merged and dropped
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl compact --family subkey --dry-run")]
@@ -65,6 +65,11 @@ Examples:
         #[arg(long, default_value_t = 0, requires = "key")]
         namespace: u32,
     },
+    /// Show the files, rows and tombstones in each level of each column family
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl sst levels")]
+    Levels,
     /// Show the RocksDB table properties of an SST file
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:

@@ -66,3 +66,17 @@ fn the_help_of_a_subcommand_is_short_and_global_options_still_work() {
         );
     }
 }
+
+#[test]
+fn the_help_has_every_command_in_one_group_and_its_short_form_fits_a_screen() {
+    let program = Invocation::command();
+    let mut declared = Vec::from_iter(program.get_subcommands().map(clap::Command::get_name));
+    let mut grouped = super::help::GROUPS.map(|(_, names)| names).concat();
+    declared.sort_unstable();
+    grouped.sort_unstable();
+    assert_eq!(grouped, declared);
+    let short = parse("-h").unwrap_err().to_string();
+    assert!(short.lines().count() <= 24 && short.lines().all(|it| it.len() <= 80), "{short}");
+    let typo = parse("dumpkey").unwrap_err().to_string();
+    assert!(typo.contains("'dump-key'"), "{typo}");
+}

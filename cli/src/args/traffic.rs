@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use clap::{Args, value_parser};
+use clap::{Args, Subcommand, value_parser};
 
-use super::bytes;
+use super::{TEMPLATE, bytes};
 use crate::bytes_input::BytesArg;
 use crate::cluster::duration;
 use crate::environment::Environment;
@@ -70,6 +70,41 @@ pub struct Top {
     /// Type of traffic to rank by
     #[arg(long, value_enum, default_value_t = Commands::All)]
     pub by: Commands,
+    /// Sampling duration
+    #[arg(long, default_value = "1s", value_name = "TIME", value_parser = duration)]
+    pub time: Duration,
+    /// Maximum number of rows to list; 0 lists all
+    #[arg(long, default_value_t = 10, value_name = "N")]
+    pub limit: usize,
+}
+
+/// The commands of `top`.
+#[derive(Clone, Copy, Debug, Subcommand)]
+pub(crate) enum Culprits {
+    /// List the keys that commands name most often, from a sample of MONITOR
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 top keys")]
+    Keys(Sampling),
+    /// List the connections that send the most commands
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 top clients")]
+    Clients(Sampling),
+    /// List the latest entries of the slow logs
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 top slow")]
+    Slow {
+        /// Maximum number of rows to list; 0 lists all
+        #[arg(long, default_value_t = 10, value_name = "N")]
+        limit: usize,
+    },
+}
+
+/// Arguments of `top keys` and `top clients`.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct Sampling {
     /// Sampling duration
     #[arg(long, default_value = "1s", value_name = "TIME", value_parser = duration)]
     pub time: Duration,

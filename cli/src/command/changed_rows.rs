@@ -23,8 +23,8 @@ pub(super) struct ChangedRow {
     pub(super) key: StoredKey,
     /// Null unless it was put.
     pub(super) value: Option<UserBytes>,
-    #[serde(skip)]
-    in_words: String,
+    /// Its line on a page.
+    summary: String,
 }
 
 impl From<(Change, KeyRow)> for ChangedRow {
@@ -38,7 +38,7 @@ impl From<(Change, KeyRow)> for ChangedRow {
             family: row.family.name(),
             key: StoredKey { family: row.family, bytes: row.key },
             value: (change == Change::Put).then_some(UserBytes(row.value)),
-            in_words: words,
+            summary: words,
         }
     }
 }
@@ -49,7 +49,7 @@ pub(super) fn table(rows: &[ChangedRow], is_cut: bool, page: &mut Page) {
     Columns::of(shown)
         .column("row", |it| it.change)
         .column("family", |it| it.family)
-        .column("key → value", |it| &it.in_words)
+        .column("key → value", |it| &it.summary)
         .write_or("No rows changed.", page);
     if !more.is_empty() {
         page.dim(&format!("{} more rows; use -o json to see all", more.len()));

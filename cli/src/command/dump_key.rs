@@ -14,7 +14,7 @@ use neokv_inspect::Source;
 use neokv_inspect::key_dump::{self, KeyRow, KeyRows, KeyState, RowGroup};
 use serde::{Serialize, Serializer};
 
-use super::limit;
+use super::{joined, limit};
 use crate::args::{self, Annotate};
 use crate::error::CliError;
 use crate::output::json::{Field, Number, Timestamp, UserBytes};
@@ -152,15 +152,20 @@ struct GroupView<'a> {
 }
 
 /// One record; serialised as it is printed, so that only one is decoded at a time.
-struct RowView<'a>(&'a KeyRow);
+struct RowView<'a> {
+    row: &'a KeyRow,
+    /// What the page's list says of it.
+    summary: String,
+}
 
 /// `{key: {hex, escaped, decoded}, value: {hex, escaped, decoded}}`; decoded values are fields.
 impl Serialize for RowView<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
-        struct Record {
+        struct Record<'s> {
             key: StoredKey,
             value: Value,
+            summary: &'s str,
         }
         #[derive(Serialize)]
         struct Value {
@@ -168,20 +173,25 @@ impl Serialize for RowView<'_> {
             escaped: String,
             decoded: Field,
         }
-        let KeyRow { family, key, value, .. } = self.0;
-        let decoded = Field::from(&self.0.explained_value().root);
+        let KeyRow { family, key, value, .. } = self.row;
+        let decoded = Field::from(&self.row.explained_value().root);
         let value = Value { hex: hex::encode(value), escaped: escape::ascii(value), decoded };
-        Record { key: StoredKey { family: *family, bytes: key.clone() }, value }
-            .serialize(serializer)
+        let key = StoredKey { family: *family, bytes: key.clone() };
+        Record { key, value, summary: &self.summary }.serialize(serializer)
     }
 }
 
 impl<'a> GroupView<'a> {
     fn new(dump: &KeyRows, group: &'a RowGroup) -> GroupView<'a> {
+        let listed = group.rows.iter().zip(page::list(group, dump).rows);
+        let rows = listed.map(|(row, line)| RowView {
+            row,
+            summary: joined(line.cells().map(|(cell, _)| cell), " · "),
+        });
         GroupView {
             family: group.family.name(),
             role: group.role.name(),
-            rows: group.rows.iter().map(RowView).collect(),
+            rows: rows.collect(),
             more: group.more,
             packed: dump.is_packed(group),
         }

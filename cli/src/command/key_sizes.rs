@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::cursor;
 use crate::output::Answer;
+use crate::output::amount::Size;
 use crate::output::columns::columns;
 use crate::output::json::{Number, UserBytes};
 use crate::output::table::{Overflow, Page, Row, Table};
@@ -37,12 +38,13 @@ pub(crate) fn by_size(measured: SizeReport) -> impl Answer {
 /// Finds the largest keys of each type.
 pub(crate) fn largest(measured: SizeReport) -> impl Answer {
     Measured::new(measured, |sizes| {
-        let keys = sizes.largest.iter().map(|(size, user)| BigKey {
-            size: Number(*size),
+        let keys = sizes.largest.iter().map(|large| BigKey {
+            bytes: Number(large.bytes),
+            size: Number(large.size),
             unit: sizes.kind.unit(),
-            slot: user.slot,
-            namespace: user.namespace,
-            key: UserBytes(user.key.clone()),
+            slot: large.user.slot,
+            namespace: large.user.namespace,
+            key: UserBytes(large.user.key.clone()),
         });
         keys.collect()
     })
@@ -99,6 +101,7 @@ impl Columns for Bucket {
 
 #[derive(Serialize)]
 struct BigKey {
+    bytes: Number,
     size: Number,
     unit: &'static str,
     slot: u16,
@@ -110,6 +113,7 @@ impl Columns for BigKey {
     const SCHEMA: &'static str = "keys-big";
 
     columns! { it:
+        ">stored" => Size(it.bytes.0),
         ">size" => it.size,
         "unit" => it.unit,
         ">slot" => it.slot,

@@ -9,16 +9,23 @@ use std::path::Path;
 use neokv_encoding::family::Family;
 use neokv_engine::permissions::{KeepOwner, restrict_umask};
 use neokv_engine::{Engine, EngineError, KeyRange, Options};
-use neokv_inspect::InspectError;
 use neokv_inspect::online::{Maintenance, Session};
+use neokv_inspect::storage::storage;
+use neokv_inspect::{InspectError, Source};
 use neokv_redis::state::observers::Observers;
+use serde::Serialize;
 
-use super::{allow, answer, storage};
+use super::levels::{Merge, merges};
+use super::storage::{FamilyRow, families as family_rows};
+use super::{allow, answer};
 use crate::args::Globals;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::guard::{Plan, WriteToken};
+use crate::output::Answer;
+use crate::output::listing::{self, Listed as _, Listing};
+use crate::output::table::Page;
 use crate::target::About;
 
 pub(super) fn flush(args: &Globals, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
@@ -37,6 +44,25 @@ pub(super) fn compact(
         None => {
             run(args, "compact all column families of this store".into(), &Family::ALL, environment)
         }
+    }
+}
+
+/// All families as they are after a compaction, and what it has done.
+#[derive(Serialize)]
+struct Compacted {
+    #[serde(flatten)]
+    families: Listing<FamilyRow>,
+    merged: Vec<Merge>,
+}
+
+impl Answer for Compacted {
+    const SCHEMA: &'static str = FamilyRow::SCHEMA;
+    const ROWS: Option<&'static str> = Some("rows");
+
+    fn page(&self, page: &mut Page) {
+        listing::table(&self.merged, page);
+        page.blank();
+        self.families.page(page);
     }
 }
 
@@ -62,23 +88,31 @@ fn run(
         return Ok(Exit::Ok);
     };
     environment.progress("flushing");
-    let mut families = families
+    let now_ms = environment.now_ms;
+    let mut each = families
         .iter()
         .inspect(|family| environment.progress(&format!("compacting column family {family}")));
-    if let Some(session) = session {
+    let flushed = if let Some(session) = session {
         maintain(&session, Maintenance::Flush)?;
-        families.try_for_each(|family| {
-            maintain(&session, Maintenance::Compact(*family, KeyRange::all()))
-        })?;
+        // The source is dropped at once, because its snapshot would keep old rows alive.
+        let flushed = storage(&Source::online(&session, now_ms)?)?.files;
+        each.try_for_each(|it| maintain(&session, Maintenance::Compact(*it, KeyRange::all())))?;
+        flushed
     } else {
+        let failed = |why| CliError::local("flush or compact the store", why);
         let (_owner, engine) = claim(&args.target.dir, &token)?;
-        let done = engine.flush().and_then(|()| {
-            families.try_for_each(|family| engine.compact(*family, &KeyRange::all()))
-        });
-        done.map_err(|why| CliError::local("flush or compact the store", why))?;
-    }
+        let flushed = engine.flush().and_then(|()| engine.sst_files()).map_err(failed)?;
+        each.try_for_each(|it| engine.compact(*it, &KeyRange::all())).map_err(failed)?;
+        flushed
+    };
     environment.progress("");
-    answer(args, About::Store, environment, storage::families)
+    if families.is_empty() {
+        return answer(args, About::Store, environment, family_rows);
+    }
+    answer(args, About::Store, environment, |source| {
+        let merged = merges(families, &flushed, &storage(source)?.files);
+        Ok(Compacted { families: family_rows(source)?, merged })
+    })
 }
 
 /// Has a running server do the work.

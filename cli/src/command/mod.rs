@@ -9,6 +9,7 @@ pub mod bench;
 pub mod changed_rows;
 pub(crate) mod changes;
 pub mod codes;
+pub(crate) mod culprits;
 pub mod decode;
 mod diagnose;
 pub mod doctor;
@@ -19,6 +20,7 @@ pub mod get;
 mod import_mode;
 pub mod key_sizes;
 pub mod keys;
+mod levels;
 pub mod live;
 mod locks;
 pub mod log_diff;
@@ -114,6 +116,7 @@ pub(crate) fn execute(
         Action::Trace(trace) => trace::run(args, trace, environment),
         Action::Region(region) => run_region(args, *region, environment),
         Action::Storage(storage) => storage::execute(args, storage, environment),
+        Action::Top(top) => culprits::run(args, *top, environment),
         Action::Bench(bench) => bench::run(args, *bench, environment),
         Action::Backup(backup) => backup::run(args, backup, environment),
         Action::Restore(restore) => restore::run(args, restore, environment),
@@ -126,11 +129,7 @@ pub(crate) fn execute(
         Action::Meta(meta) => live::run_meta(args, meta, environment),
         Action::Namespace(namespace) => live::run_namespace(args, namespace, environment),
         Action::Doctor => run_doctor(args, environment),
-        Action::Verify => {
-            let (source, header) = args.target.open(About::Store, environment.now_ms)?;
-            let verified = scan(environment, |report| verify::verify(&source, report));
-            print(&verified, Some(&header), options, environment)
-        }
+        Action::Verify => run_verify(args, environment),
         Action::Completions { shell } => crate::completion::script(*shell, environment),
         Action::Man { words } => manual::page(words, environment),
     }
@@ -148,6 +147,12 @@ fn not_nested() -> CliError {
 /// Whether large values are shown whole. Only a table is truncated: scripts get exact data.
 fn shows_all(args: &Globals, full: bool) -> bool {
     full || args.output.form != crate::output::Form::Table
+}
+
+fn run_verify(args: &Globals, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    let (source, header) = args.target.open(About::Store, environment.now_ms)?;
+    let verified = scan(environment, |report| verify::verify(&source, report));
+    print(&verified, Some(&header), &args.output, environment)
 }
 
 fn run_doctor(args: &Globals, environment: &mut Environment<'_>) -> Result<Exit, CliError> {

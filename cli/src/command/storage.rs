@@ -13,6 +13,7 @@ use neokv_inspect::storage::{self, SstFile};
 use neokv_inspect::{InspectError, Source, region};
 use serde::Serialize;
 
+use super::levels::{Contents, levels};
 use super::{answer, joined, limit, maintenance, or_dash};
 use crate::args::{Cf, Globals, Sst, Storage};
 use crate::code::Exit;
@@ -26,6 +27,10 @@ use crate::output::listing::{Listed, Listing};
 use crate::output::stored_key::{StoredKey, in_words};
 use crate::output::{Answer, print};
 use crate::target::About;
+
+/// What a page says in place of a list of files.
+pub(super) const NO_FILES: &str = "No matching SST files. Recent rows are only in memory and the \
+                                   logs; run neoctl flush -w to write them out.";
 
 /// Runs a command about files.
 ///
@@ -43,6 +48,9 @@ pub(crate) fn execute(
             let about = user.as_ref().map_or(About::Store, |user| About::Slot(user.slot));
             answer(args, about, environment, |source| files(source, *family, user.as_ref()))
         }
+        Storage::Sst(Sst::Levels) => answer(args, About::Store, environment, |source| {
+            Ok(levels(&storage::storage(source)?.files))
+        }),
         Storage::Sst(Sst::Props { file }) => {
             answer(args, About::Store, environment, |source| properties(source, file))
         }
@@ -64,6 +72,9 @@ struct File {
     family: &'static str,
     level: u32,
     bytes: Number,
+    /// These two are as in [`Contents`].
+    rows: Option<Number>,
+    tombstones: Option<Number>,
     first: StoredKey,
     last: StoredKey,
     #[serde(skip)]
@@ -82,13 +93,16 @@ fn files(
     });
     let listed = files.into_iter().map(|file| {
         let slots = or_dash(storage::slots_of(&file));
+        let Contents { bytes, rows, tombstones, .. } = Contents::of([&file]);
         let [first, last] =
             [file.first, file.last].map(|key| StoredKey { family: file.family, bytes: key.into() });
         File {
             name: file.name,
             family: file.family.name(),
             level: file.level,
-            bytes: Number(file.bytes),
+            bytes,
+            rows,
+            tombstones,
             first,
             last,
             slots,
@@ -99,8 +113,7 @@ fn files(
 
 impl Listed for File {
     const SCHEMA: &'static str = "sst-list";
-    const NONE: &'static str = "No matching SST files. Recent rows are only in memory and the \
-                                logs; run neoctl flush -w to write them out.";
+    const NONE: &'static str = NO_FILES;
     const REMARK: &'static str = "if a key is in several files, the first one listed takes \
                                   precedence · see neoctl sst keys FILE";
 
@@ -109,6 +122,8 @@ impl Listed for File {
         "family" => it.family,
         ">level" => it.level,
         ">size" => Size(it.bytes.0),
+        ">rows" => or_dash(it.rows),
+        ">tombstones" => or_dash(it.tombstones),
         "slots" => it.slots,
     }
 }
@@ -196,7 +211,7 @@ fn rows(
 impl Listed for FileRow {
     const SCHEMA: &'static str = "sst-keys";
     const NONE: &'static str = "No matching rows in this file; it may contain only tombstones.";
-    const REMARK: &'static str = "tombstones are not listed; neoctl sst props shows their count";
+    const REMARK: &'static str = "tombstones are not listed; neoctl sst list shows their count";
 
     columns! { it:
         ">value" => Size(it.value.0.len() as u64),

@@ -9,6 +9,7 @@
 //! Its entry is found by its words. What other clients write to its keys meanwhile is among the
 //! rows that differ, and the answer says so.
 
+mod blocked;
 mod page;
 mod transaction;
 
@@ -25,7 +26,6 @@ use neokv_inspect::online::{Event, EventKind, Maintenance, Session};
 use neokv_inspect::raft::{self, LogQuery};
 use neokv_inspect::timeline::Timeline;
 use neokv_inspect::{InspectError, Source, storage};
-use neokv_redis::command::connection::IDENTIFY_USER;
 use neokv_redis::command::declare::Flag;
 use neokv_redis::command::table;
 use serde::Serialize;
@@ -99,6 +99,8 @@ struct Write {
     commands: usize,
     /// Commands of other clients that have named its keys meanwhile.
     concurrent: usize,
+    /// Says so, if there were any.
+    note: Option<String>,
     steps: Vec<Step>,
     rows: Vec<ChangedRow>,
     /// Whether a key has more rows than were compared.
@@ -112,7 +114,8 @@ struct Transaction {
     id: String,
     /// Those in the Regions of its keys that have a replica on the store.
     entries: Vec<Logged>,
-    /// These three are as in [`Write`].
+    /// These four are as in [`Write`].
+    note: Option<String>,
     rows: Vec<ChangedRow>,
     more: bool,
     places: Vec<Place>,
@@ -260,7 +263,8 @@ impl Request {
         let sent = Instant::now();
         let reply = client
             .call(&self.words)
-            .inspect_err(|_| environment.note("the command was sent and may have been executed"))?;
+            .inspect_err(|_| environment.note("the command was sent and may have been executed"))
+            .map_err(|error| blocked::explain(error, &self.words, source))?;
         let reply = Reply {
             microseconds: u64::try_from(sent.elapsed().as_micros()).unwrap_or(u64::MAX),
             text: redis::in_words(&reply),
@@ -290,16 +294,11 @@ fn connect(
 ) -> Result<Connection, CliError> {
     let status = session.status(u64::MAX)?.0;
     let address = credentials.address(&status.clients.unwrap_or_default())?;
-    let mut client = Connection::anonymous(&address, credentials, timeout)?;
-    // An address such as 127.0.0.1 leads to another server from another machine, and that one must
-    // not get the password.
-    let said = redis::in_words(&client.call(&["AUTH", IDENTIFY_USER, ""])?);
-    let pid = said.split("process_id:").nth(1).and_then(|rest| rest.split('\\').next());
-    let why = match pid {
-        Some(pid) if pid == status.pid.to_string() => return client.log_in(credentials),
-        _ => format!("on this machine, the Redis address {address} points to a different server"),
-    };
-    Err(InspectError::Server { place: session.place.clone(), why }.into())
+    Connection::to_process(&address, status.pid, credentials, timeout)?.ok_or_else(|| {
+        let why =
+            format!("on this machine, the Redis address {address} points to a different server");
+        InspectError::Server { place: session.place.clone(), why }.into()
+    })
 }
 
 /// What was there before a write.
@@ -359,6 +358,7 @@ impl<'a> Tracer<'a> {
             .iter()
             .flat_map(entry::commands)
             .filter(|it| entry::keys(it).iter().any(|key| keys.contains(key)));
+        let concurrent = named.count().saturating_sub(1);
         let (rows, more) = self.changed_rows(&source)?;
         Ok(Some(Write {
             index: Number(own.index),
@@ -366,7 +366,8 @@ impl<'a> Tracer<'a> {
                 source.get(Family::RaftLog, &key::raft_log(region, own.index))?.unwrap_or_default(),
             ),
             commands: entry::commands(own).len(),
-            concurrent: named.count().saturating_sub(1),
+            concurrent,
+            note: page::concurrent_note(concurrent),
             steps,
             places: self.places(&source, &rows, flush)?,
             rows,
@@ -382,7 +383,8 @@ impl<'a> Tracer<'a> {
         let source = Source::online(self.session, now_ms)?;
         let (rows, more) = self.changed_rows(&source)?;
         let places = self.places(&source, &rows, flush)?;
-        Ok(Some(Transaction { id: id.to_string(), entries, rows, more, places }))
+        let note = page::concurrent_note(self.logs.concurrent(&source, id)?);
+        Ok(Some(Transaction { id: id.to_string(), entries, note, rows, more, places }))
     }
 
     /// The rows that differ by now, and whether a key has more than were compared.

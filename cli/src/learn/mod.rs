@@ -18,11 +18,14 @@
 //! | `regions` | the lesson on many Regions |
 //! | `writers` | clients that keep writing |
 //! | `split` | the lesson on a split and a merge |
+//! | `compaction` | the lesson on compaction |
+//! | `transaction` | the lesson on a transaction across Regions |
 //! | `quiz` | questions about the user's own store |
 //! | [`console`] | the student at standard input and output |
 
 mod class;
 mod cluster;
+mod compaction;
 pub mod console;
 mod expiry;
 mod partition;
@@ -31,6 +34,7 @@ mod raft;
 mod regions;
 mod rows;
 mod split;
+mod transaction;
 mod writers;
 
 use serde::Serialize;
@@ -190,6 +194,22 @@ pub const COURSE: &[Lesson] = &[
         code: "redis/commands/src/command/list.rs",
         chapter: "docs/book/lists.md",
         play: rows::list,
+    },
+    Lesson {
+        number: 15,
+        name: "compaction",
+        title: "Tombstones and compaction",
+        code: "engine/src/engine/compactor",
+        chapter: "docs/book/lsm.md",
+        play: compaction::compaction,
+    },
+    Lesson {
+        number: 16,
+        name: "transaction",
+        title: "A transaction across Regions",
+        code: "redis/src/server/spanning",
+        chapter: "docs/book/spanning.md",
+        play: transaction::transaction,
     },
 ];
 

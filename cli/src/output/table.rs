@@ -96,7 +96,7 @@ impl Row {
     }
 
     /// Each with the columns that it takes.
-    fn cells(&self) -> impl Iterator<Item = (&str, usize)> {
+    pub(crate) fn cells(&self) -> impl Iterator<Item = (&str, usize)> {
         let (is_ascii, mut start) = (self.text.is_ascii(), 0);
         self.ends.iter().map(move |&end| {
             let cell = self.text.get(start..end as usize).unwrap_or_default();

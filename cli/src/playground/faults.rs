@@ -1,15 +1,10 @@
-//! Carries out the controls of the web console: kills, pauses, partitions and load.
-
-use std::ops::RangeInclusive;
+//! Carries out the controls of the web console: kills, pauses, partitions, load and new stores.
 
 use super::network::Network;
 use super::traffic::Traffic;
 use super::{Playground, Process};
 use crate::error::CliError;
 use crate::web::controls::{Control, Status, StoreStatus};
-
-/// The numbers of the stores, which are also their ids.
-const STORES: RangeInclusive<u16> = 1..=3;
 
 /// The loopback address at which a store listens once its relay has its port on 127.0.0.1.
 const BEHIND_RELAY: &str = "127.0.0.2";
@@ -53,8 +48,17 @@ impl Faults {
                 self.network.iter().for_each(Network::heal);
                 self.isolated = None;
             }
+            Control::AddStore => {
+                let store = playground.next_store()?;
+                if let Some(network) = &self.network {
+                    playground.set_store_options(store, relay(network, playground, store)?);
+                }
+                // It may wait for meta servers, which this very thread must restart.
+                playground.store(store).spawn()?;
+            }
             Control::Load { on } => {
-                let addresses = STORES.map(|store| playground.address(store)).collect();
+                let addresses =
+                    playground.stores().map(|store| playground.address(store)).collect();
                 self.traffic = on.then(|| Traffic::start(addresses));
             }
         }
@@ -68,20 +72,16 @@ impl Faults {
             return Ok(());
         }
         let (network, mut restarts) = (Network::without_relays()?, Vec::new());
-        for store in STORES {
-            let public = playground.store_address(store);
+        for store in Vec::from_iter(playground.stores()) {
             let process = process(playground, store)?;
             let was_running = process.is_running();
             process.kill();
-            let options =
-                network.relay(store, &public, public.replace("127.0.0.1", BEHIND_RELAY))?;
-            restarts.push((store, options, was_running));
+            restarts.push((store, relay(&network, playground, store)?, was_running));
         }
         self.network = Some(network);
         for (store, options, was_running) in restarts {
             let process = process(playground, store)?;
             process.options.extend(options);
-            process.options.push(format!("--store-bind={BEHIND_RELAY}"));
             if was_running {
                 process.spawn()?;
             }
@@ -90,7 +90,7 @@ impl Faults {
     }
 
     pub(super) fn status(&self, playground: &Playground) -> Status {
-        let stores = STORES.map(|id| StoreStatus {
+        let stores = playground.stores().map(|id| StoreStatus {
             id,
             process: match playground.processes.get(&format!("store-{id}")) {
                 Some(process) if process.is_paused => "paused",
@@ -104,10 +104,20 @@ impl Faults {
     }
 }
 
+/// Starts a relay at a store's address, and returns the options with which the store hides behind
+/// it.
+fn relay(network: &Network, playground: &Playground, store: u16) -> Result<Vec<String>, CliError> {
+    let public = playground.store_address(store);
+    let mut options = network.relay(store, &public, public.replace("127.0.0.1", BEHIND_RELAY))?;
+    options.push(format!("--store-bind={BEHIND_RELAY}"));
+    Ok(options)
+}
+
 fn process(playground: &mut Playground, store: u16) -> Result<&mut Process, CliError> {
+    let stores = Vec::from_iter(playground.stores().map(|number| number.to_string()));
     playground.processes.get_mut(&format!("store-{store}")).ok_or_else(|| CliError::Missing {
         what: format!("the playground has no store {store}"),
-        why: "it started stores 1, 2 and 3".into(),
+        why: format!("it has stores {}", stores.join(", ")),
         hint: "choose one of these",
     })
 }

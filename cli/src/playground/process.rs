@@ -110,6 +110,12 @@ impl Process {
         if status.success() || was_told { Ok(true) } else { Err(self.failure(status)) }
     }
 
+    /// Whether it has exited with an error code, which [`Process::was_ended`] will report.
+    pub(super) fn has_failed(&mut self) -> bool {
+        let status = self.child.as_mut().and_then(|child| child.try_wait().ok()?);
+        status.and_then(|status| status.code()).is_some_and(|code| code != 0)
+    }
+
     /// Ends it at once, as `kill -9` does.
     pub fn kill(&mut self) {
         self.is_paused = false;
@@ -124,7 +130,7 @@ impl Process {
     }
 
     /// Freezes it, as `kill -STOP` does, or lets it continue.
-    pub(super) fn set_paused(&mut self, is_paused: bool) {
+    pub fn set_paused(&mut self, is_paused: bool) {
         self.signal(if is_paused { Signal::STOP } else { Signal::CONT });
         self.is_paused = is_paused && self.is_running();
     }

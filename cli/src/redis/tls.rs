@@ -11,7 +11,7 @@ use neokv_migrate::redis::tls;
 use crate::input::{self, SecretFile};
 
 /// Title of these options in help.
-const HEADING: &str = "Redis connection (trace, bench and import)";
+const HEADING: &str = "Redis connection (trace, top, bench and import)";
 
 /// Place of these options in help: behind those of the cluster.
 const ORDER: usize = 700;

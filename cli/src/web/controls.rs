@@ -26,6 +26,8 @@ pub(crate) enum Control {
     Partition { store: u16 },
     /// Ends the partition.
     Heal,
+    /// Starts one more store.
+    AddStore,
     /// Starts or stops the load generator.
     Load { on: bool },
 }

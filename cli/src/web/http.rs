@@ -183,6 +183,7 @@ async fn control(State(server): Shared, body: Body) -> Result<Reply, Reply> {
     })?;
     let status = controls.send(control).await?;
     server.states.clear();
+    server.queries.clear();
     Ok(Reply::of(&status)?)
 }
 

@@ -181,7 +181,7 @@ fn first_elements(source: &Source, user: &UserKey) -> Option<String> {
 }
 
 /// The beginning of a user's bytes, with what is not printable escaped.
-pub(super) fn shown(bytes: &[u8]) -> String {
+fn shown(bytes: &[u8]) -> String {
     // No quotes surround it, and JSON is hard to read with escaped ones.
     let text = escape::display(bytes.get(..SHOWN_BYTES).unwrap_or(bytes)).replace("\\\"", "\"");
     if bytes.len() > SHOWN_BYTES { text + "…" } else { text }

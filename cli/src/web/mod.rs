@@ -15,7 +15,6 @@
 //! | `state` | stores, Regions, operators and load at one moment |
 //! | `logs` | the end of a Region's log on each replica |
 //! | `keys` | a page of the key browser |
-//! | `operations` | the slow log, hot keys and the last backup |
 //! | `requests` | the queries and actions that exist, and the command behind each |
 //! | `http` | connections, access checks and routes |
 
@@ -26,7 +25,6 @@ mod files;
 mod http;
 mod keys;
 mod logs;
-mod operations;
 mod reply;
 mod requests;
 mod state;

@@ -6,10 +6,11 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::code::Exit;
 use crate::error::CliError;
+use crate::output::escape;
 
 /// Maximum size of an answer.
 const MAX_ANSWER_BYTES: usize = 16 << 20;
@@ -38,7 +39,7 @@ impl Reply {
     pub(super) fn of(value: &impl Serialize) -> Result<Reply, CliError> {
         let mut json = Bounded::default();
         serde_json::to_writer(&mut json, value).map_err(|why| CliError::Output(why.into()))?;
-        Ok(json.into())
+        json.try_into()
     }
 }
 
@@ -81,8 +82,31 @@ impl Write for Bounded {
     }
 }
 
-impl From<Bounded> for Reply {
-    fn from(Bounded(json): Bounded) -> Reply {
-        Reply { status: StatusCode::OK, json: json.into() }
+impl TryFrom<Bounded> for Reply {
+    type Error = CliError;
+
+    fn try_from(Bounded(json): Bounded) -> Result<Reply, CliError> {
+        let mut answer: Value =
+            serde_json::from_slice(&json).map_err(|why| CliError::Output(why.into()))?;
+        restore_text(&mut answer);
+        Ok(Reply { status: StatusCode::OK, json: answer.to_string().into() })
+    }
+}
+
+/// Gives users' text the form that it has on a terminal. The JSON of commands has it in ASCII.
+fn restore_text(value: &mut Value) {
+    match value {
+        Value::String(text) if text.contains("\\x") => {
+            *text = Vec::from_iter(text.split('\n').map(escape::table_cell)).join("\n");
+        }
+        Value::Array(items) => items.iter_mut().for_each(restore_text),
+        Value::Object(fields) => {
+            fields.values_mut().for_each(restore_text);
+            let bytes = fields.get("hex").and_then(|digits| hex::decode(digits.as_str()?).ok());
+            if let Some((bytes, escaped)) = bytes.zip(fields.get_mut("escaped")) {
+                *escaped = escape::display(&bytes).into();
+            }
+        }
+        _ => {}
     }
 }

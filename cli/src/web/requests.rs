@@ -12,26 +12,30 @@ use neokv_resp::inline::split_args;
 use serde::{Deserialize, Serialize};
 
 use super::controls::Controls;
-use super::operations::{Ports, last_backup};
 use super::reply::{Bounded, Reply};
 use super::state::Poller;
 use super::{events, keys, logs};
-use crate::args::Invocation;
+use crate::args::{Invocation, Sampling};
 use crate::code::Exit;
+use crate::command::culprits::Ports;
 use crate::command::{self, messages};
 use crate::environment::{Environment, now_ms, with_captured};
 use crate::error::CliError;
 use crate::output::paint::Color;
 use crate::output::{self, Answer, Form};
 use crate::redis::{Credentials, PASSWORD};
+use crate::server_catalog;
 use crate::survey::{SourceKind, Survey};
-use crate::target::Target;
+use crate::target::{About, Target};
 
 /// Polls wait for `--timeout` divided by this, because a store that hangs stalls the whole view.
 const POLL_TIMEOUT_DIVISOR: u32 = 5;
 
 /// How long queries rely on a survey for the places of Regions and leaders.
 const SURVEY_LIFETIME: Duration = Duration::from_secs(3);
+
+/// How hot keys and busy clients are sampled. Its limit is also that of slow commands.
+const SAMPLING: Sampling = Sampling { time: Duration::from_secs(1), limit: 20 };
 
 const JSON: output::Options =
     output::Options { form: Form::JsonLine, color: Color::Never, width: None, no_pager: true };
@@ -51,6 +55,7 @@ pub(super) enum Query {
     Tenants,
     SlowLog,
     HotKeys,
+    BusyClients,
     LastBackup,
 }
 
@@ -73,6 +78,8 @@ pub(super) enum Action {
     Split { region: u64, at: Option<u16> },
     Merge { region: u64, neighbour: u64 },
     Transfer { region: u64, store: u64 },
+    Drain { store: u64 },
+    Serve { store: u64 },
 }
 
 /// Answers requests about one source. Its methods block.
@@ -139,8 +146,9 @@ impl Backend {
             }
             Query::Keys(search) => return enveloped(keys::browse(&self.target, &search)?),
             Query::Events => return enveloped((events::recorded(&survey), Vec::new())),
-            Query::SlowLog => return enveloped(self.ports(&survey)?.slow_log()),
-            Query::HotKeys => return enveloped(self.ports(&survey)?.hot_keys()),
+            Query::SlowLog => return self.ask_ports(|it| it.slow_commands(SAMPLING.limit)),
+            Query::HotKeys => return self.ask_ports(|it| it.hot_keys(SAMPLING)),
+            Query::BusyClients => return self.ask_ports(|it| it.busy_clients(SAMPLING)),
             Query::LastBackup => return enveloped((last_backup(&self.target)?, Vec::new())),
             Query::Doctor => Line::new("doctor"),
             Query::Tenants => Line::new("namespace list"),
@@ -157,9 +165,15 @@ impl Backend {
         self.run(&line, self.target.on_store(store), false)
     }
 
-    fn ports<'s>(&self, survey: &'s Survey) -> Result<Ports<'s>, CliError> {
-        let credentials = Credentials::with_password(&self.target.redis, self.password.clone())?;
-        Ok(Ports { survey, credentials, timeout: self.polled.cluster.timeout })
+    /// Runs a command of `top`, with the shared survey.
+    fn ask_ports<A: Answer>(
+        &self,
+        ask: impl FnOnce(&Ports<'_>) -> Result<A, CliError>,
+    ) -> Result<Reply, CliError> {
+        let survey = &self.survey();
+        let credentials = &Credentials::with_password(&self.target.redis, self.password.clone())?;
+        let ports = Ports { survey, credentials, timeout: self.polled.cluster.timeout };
+        self.print(&ask(&ports)?, survey)
     }
 
     pub(super) fn act(&self, action: Action) -> Result<Reply, CliError> {
@@ -183,6 +197,8 @@ impl Backend {
             Action::Transfer { region, store } => {
                 Line::new(&format!("region transfer {region} {store}"))
             }
+            Action::Drain { store } => Line::new(&format!("store drain {store}")),
+            Action::Serve { store } => Line::new(&format!("store serve {store}")),
         };
         // The command's own guard refuses a change.
         self.run(&line, self.target.clone(), self.writable).map_err(|error| match error {
@@ -221,8 +237,19 @@ impl Backend {
         let mut json = Bounded::default();
         let variable = |name: &str| self.password.clone().filter(|_| name == PASSWORD);
         with_captured(&mut json, now_ms(), &variable, command)?;
-        Ok(json.into())
+        json.try_into()
     }
+}
+
+/// When the last backup was taken, in milliseconds since 1970. `None` if none is recorded.
+fn last_backup(target: &Target) -> Result<Option<u64>, CliError> {
+    let catalog = if target.asks_cluster()? {
+        let Some(cluster) = target.model()?.id() else { return Ok(None) };
+        target.open_cluster()?.catalog(cluster)?
+    } else {
+        server_catalog::read(&target.open(About::Store, now_ms())?.0, &target.dir)?
+    };
+    Ok(Some(catalog.last_backup_ms).filter(|at| *at != 0))
 }
 
 /// An answer and its problems, in the form that commands print.

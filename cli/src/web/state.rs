@@ -54,6 +54,8 @@ struct Store {
     reachable: bool,
     /// As the meta servers see it.
     state: Option<String>,
+    /// Whether it is to hold no replicas.
+    drain: bool,
     address: String,
     labels: BTreeMap<String, String>,
     timings: Option<Timings>,
@@ -128,7 +130,8 @@ pub(super) struct Poller {
 
 impl Poller {
     pub(super) fn new(target: &Target) -> Result<Poller, CliError> {
-        let surveyor = Surveyor::new(target)?;
+        let mut surveyor = Surveyor::new(target)?;
+        surveyor.keep_live();
         let cluster = target.asks_cluster()?.then(|| target.open_cluster()).transpose()?;
         Ok(Poller {
             target: target.clone(),
@@ -249,6 +252,7 @@ fn stores(survey: &Survey, known: &ClusterModel, timings: &BTreeMap<u64, Timings
             timings: timings.get(&id).copied(),
             reachable: clients.is_some(),
             state: store.map(|it| it.report.state.clone()),
+            drain: store.is_some_and(|it| it.record.drain),
             address: address
                 .or(clients.as_ref().map(|it| &it.address))
                 .cloned()

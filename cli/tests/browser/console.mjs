@@ -1,6 +1,7 @@
 // Drives the web console in headless Chromium, as a user would: by roles, names and keys.
 //
 //   node console.mjs playground ADDRESS
+//   node console.mjs proxies ADDRESS         a playground of proxies, with two Regions
 //   node console.mjs regions ADDRESS         a read-only console of a server with 1,000 Regions
 //   node console.mjs keys ADDRESS PID        a server with odd keys, which it stops at the end
 //   node console.mjs replay ADDRESS TRACE
@@ -168,7 +169,15 @@ async function explainAKey() {
 async function splitUnderLoad() {
   await open("Cluster");
   const split = /Region 4 splits at slot \d+, creating Region \d+/;
-  await insist(() => button("Split").click(), panel("Events"), split);
+  await shows(detail, "No Region follows it to merge with.");
+  let splits = 0;
+  page.on("request", (it) => (splits += Number(it.postData()?.includes('"split"') ?? false)));
+  const doubleClick = async () => {
+    splits = 0;
+    await button("Split").dblclick();
+  };
+  await insist(doubleClick, panel("Events"), split);
+  assert.equal(splits, 1);
   await shows(panel("Events"), "split from Region 4 →");
   await page.reload();
   await shows(panel("Events"), split);
@@ -184,11 +193,86 @@ async function splitUnderLoad() {
     panel("Hot keys"),
     /Commands\/s\s+load:\{hot/,
   );
+  await shows(panel("Busiest clients"), /Commands\/s\s+127\.0\.0\.1:\d+/);
   await shows(panel("Tenants"), /<b>shop\s+1\s+500\s+no limit/);
   await shows(panel("Last backup"), "No backup is recorded");
   await look("operations");
-  await open("Raft");
+  await open("Cluster");
   await button("Stop load").click();
+  await button("Add load").waitFor();
+  await open("Operations");
+  assert.doesNotMatch(await panel("Hot keys").innerText(), /load:/);
+  await button("Sample for a second").click();
+  await insist(() => button("Refresh").click(), panel("Hot keys"), "No command named a key.");
+  await open("Raft");
+}
+
+async function findingsFollowTheFailure() {
+  for (const store of [2, 3]) {
+    await open("Cluster");
+    await shows(health, "Healthy");
+    await button(`Kill store ${store}`).click();
+    await shows(health, new RegExp(`Degraded[^]*store ${store} is unreachable`));
+    await open("Operations");
+    await shows(panel("Doctor"), `store ${store} is unreachable`);
+    assert.doesNotMatch(await panel("Doctor").innerText(), new RegExp(`drain ${5 - store}`));
+    await open("Cluster");
+    await button(`Start store ${store}`).click();
+  }
+}
+
+async function followATransaction() {
+  await open("Command");
+  const steps = panel("3. The command runs as a transaction across Regions");
+  await insist(() => trace("MSET a 10 b 20"), steps, /TXNBEGIN[^]*TXNCOMMIT[^]*TXNFORGET/);
+  assert.equal(await steps.locator("tbody tr").count(), 5);
+  await shows(panel("4. Applying the entries changes rows"), /"b" → .*"20"[^]*"a" → .*"10"/);
+  await trace("BLPOP q 0");
+  await shows(page.locator("main"), "Error: the command was still waiting for data");
+}
+
+async function readAndDeleteText() {
+  const rows = panel("5. Applying the entry changes rows");
+  await insist(() => trace("HSET t:Zoë prénom Zoë"), rows, /"t:Zoë".*"prénom".*"Zoë"/);
+  const [, region] = await shows(panel("2. The key selects a Region"), /t:Zoë[^]*Region\s+(\d+),/);
+  assert.doesNotMatch(await page.locator("main").innerText(), /\\xc3/);
+  const fields = Array.from({ length: 65 }, (_, n) => `field${n} value${n}`);
+  await insist(() => trace(`HSET wide ${fields.join(" ")}`), rows, /"field1" → .*"value1"/);
+  await open("Raft");
+  await page.getByRole("combobox").selectOption(region ?? "");
+  await shows(page.locator("main"), '"t:Zoë" "prénom" "Zoë"');
+  await open("Keys");
+  await button("wide").click();
+  await shows(panel("Rows"), /"field1" · "value1"[^]*"field2" · "value2"/);
+  await button("t:Zoë").click();
+  await shows(panel("Packed elements"), /prénom\s+Zoë/);
+  await shows(panel("Stored key"), "hash, live");
+  assert.doesNotMatch(await page.locator("main").innerText(), /\\xc3/);
+  await open("Command");
+  await insist(() => trace("DEL t:Zoë"), page.locator("main"), /\(integer\) \d/);
+  await open("Keys");
+  await shows(panel("Stored key"), "none, absent");
+  await button("t:Zoë").waitFor({ state: "detached" });
+}
+
+async function traceUnderLoad() {
+  await open("Cluster");
+  await button("Add load").click();
+  await open("Command");
+  const rows = panel("5. Applying the entry changes rows");
+  for (let traces = 0; traces < 5; traces++) {
+    await insist(() => trace("SET load:{hot0} MINE"), rows, /\S/);
+    assert.match(await rows.innerText(), /"MINE"|changes of \d+ concurrent commands/);
+  }
+}
+
+async function replaceAStore() {
+  await open("Cluster");
+  await button("Add a store").click();
+  await shows(panel("Store 4"), "✓ up");
+  await insist(() => button("Drain store 1").click(), panel("Store 1"), "Serve");
+  await shows(panel("Store 1"), /0 replicas[^]*Serve/);
+  await shows(panel("Store 4"), "2 replicas");
 }
 
 async function loseTheQuorum() {
@@ -293,6 +377,10 @@ async function replay() {
   await look("replay");
   await file.setInputFiles({ name: "a.json", mimeType: "", buffer: Buffer.from('{"events":[7]}') });
   await shows(page.locator("main"), "not a simulator trace: event 1 is malformed");
+  const slider = page.getByLabel("Simulated time");
+  const began = Number(await slider.inputValue());
+  for (let presses = 0; presses < 45; presses++) await slider.press("ArrowRight");
+  await shows(now, `${((began + 4500) / 1000).toFixed(3)} s`);
   await file.setInputFiles(argument);
   await shows(page.locator("main"), `Seed ${seed}`);
   await shows(now, /Store \d leads Region \d+ in term/);
@@ -344,6 +432,13 @@ async function replay() {
 
 const steps = {
   playground: [killTheLeader, explainAKey, splitUnderLoad, loseTheQuorum],
+  proxies: [
+    followATransaction,
+    readAndDeleteText,
+    traceUnderLoad,
+    findingsFollowTheFailure,
+    replaceAStore,
+  ],
   keys: [pageThroughKeys, stopTheServer],
   regions: [manyRegions],
   replay: [replay],

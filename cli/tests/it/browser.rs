@@ -47,6 +47,34 @@ fn a_playground_is_explained_split_and_loses_its_quorum_with_chromium() {
 }
 
 #[test]
+fn a_playground_of_proxies_shows_todays_state_and_replaces_a_store_with_chromium() {
+    let reserved = Playground::temporary().unwrap();
+    let data = reserved.target().dir;
+    let dir = data.ancestors().nth(2).unwrap();
+    let address = reserved.address(1);
+    let port: u16 = address.rsplit(':').next().unwrap().parse().unwrap();
+    let start = format!("playground --port {port} --regions 2 -- --proxy --cluster-mode no");
+    let run = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_neoctl"));
+        command.arg(format!("--meta=127.0.0.1:{}", port + 200)).args(line.split(' '));
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let mut web = Web::start(neoctl(dir, &start));
+    run("meta settings --merge off --write");
+    drive("proxies", &web, &[]);
+    run("store remove 1 --write --yes");
+    assert!(web.stop());
+
+    // The next run has the new store, and not the removed one.
+    let mut web = Web::start(neoctl(dir, &start));
+    assert!(dir.join("store-4/pid").exists() && !dir.join("store-1/pid").exists());
+    assert!(run("get a").contains("\"10\""));
+    assert!(web.stop());
+}
+
+#[test]
 fn a_thousand_regions_are_browsed_by_keyboard_with_chromium() {
     let mut playground = Playground::temporary().unwrap();
     playground.start_alone(&["--initial-regions", "1000"]).unwrap();

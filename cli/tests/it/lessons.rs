@@ -82,6 +82,16 @@ fn an_invalid_answer_is_explained() {
 }
 
 #[test]
+fn compaction() {
+    play("compaction", "c a", &["tombstones dropped", "2 → 1"]);
+}
+
+#[test]
+fn transaction() {
+    play("transaction", "a c", &["TXNBEGIN", "TXNCOMMIT"]);
+}
+
+#[test]
 fn election() {
     play("election", "b a", &["requests votes in term"]);
 }

@@ -7,6 +7,8 @@ mod changes;
 #[cfg(test)]
 mod clustered;
 #[cfg(test)]
+mod culprits;
+#[cfg(test)]
 mod examples;
 #[cfg(test)]
 mod golden;

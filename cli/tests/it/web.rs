@@ -27,9 +27,21 @@ pub fn neoctl(dir: &Path, line: &str) -> Command {
     command
 }
 
+/// Leaves out what the console escapes for a screen, and the command line to ASCII.
+fn without_escaped(answer: &Value) -> Value {
+    match answer {
+        Value::Array(items) => items.iter().map(without_escaped).collect(),
+        Value::Object(fields) => {
+            let others = fields.iter().filter(|(name, _)| *name != "escaped");
+            others.map(|(name, value)| (name.clone(), without_escaped(value))).collect()
+        }
+        other => other.clone(),
+    }
+}
+
 impl Web {
     pub fn start(mut command: Command) -> Web {
-        let mut child = command.args(["-o", "json"]).stdout(Stdio::piped()).spawn().unwrap();
+        let mut child = command.env("NEOKV_OUTPUT", "json").stdout(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
         let printed: Value = serde_json::from_str(&line).unwrap();
@@ -196,7 +208,8 @@ fn a_dead_directory_gives_the_answers_of_neoctl() {
     ] {
         let printed = neoctl(dir.path(), &format!("-o json {line}")).output().unwrap().stdout;
         let printed: Value = serde_json::from_slice(&printed).unwrap();
-        assert_eq!(web.answer("query", query), printed["answer"], "{line}");
+        let shown = web.answer("query", query);
+        assert_eq!(without_escaped(&shown), without_escaped(&printed["answer"]), "{line}");
     }
     assert_eq!(state["health"]["level"], "offline");
     let listed = neoctl(dir.path(), "-o json keys list --prefix user:").output().unwrap().stdout;
@@ -409,5 +422,5 @@ fn the_slow_log_quotes_arguments() {
     real.redis("CONFIG SET slowlog-log-slower-than 0");
     real.connect().call(&["SET", "k", "some value"]).unwrap();
     let log = Web::start(real.command("web")).answer("query", json!({"query": "slow-log"}));
-    assert!(column(&log, "/command").contains(&r#"SET k "some value""#.into()), "{log}");
+    assert!(column(&log["rows"], "/command").contains(&r#"SET k "some value""#.into()), "{log}");
 }

@@ -298,6 +298,7 @@ mod tests {
             level: 0,
             bytes: bytes * MIN_DEAD_BYTES,
             entries: 0,
+            tombstones: 0,
             first: vec![first],
             last: vec![last],
             sequence: 0,

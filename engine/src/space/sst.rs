@@ -30,6 +30,8 @@ pub struct SstFile {
     pub bytes: u64,
     /// Rows and tombstones; 0 where RocksDB has not read that number since the store was opened.
     pub entries: u64,
+    /// How many of those are tombstones, of single rows or of ranges.
+    pub tombstones: u64,
     /// Its first key.
     pub first: Vec<u8>,
     /// Its last key.
@@ -51,6 +53,7 @@ impl SstFile {
             level: file.level.unsigned_abs(),
             bytes: file.size as u64,
             entries: file.num_entries,
+            tombstones: file.num_deletions,
             first: file.start_key.unwrap_or_default(),
             last: file.end_key.unwrap_or_default(),
             sequence: file.largest_seqno,

@@ -329,9 +329,9 @@ fn family_stats(engine: &Engine, family: Family) -> proto::FamilyStats {
 }
 
 fn sst_file(file: SstFile) -> proto::SstFile {
-    let SstFile { name, family, level, bytes, entries, first, last, sequence } = file;
+    let SstFile { name, family, level, bytes, entries, tombstones, first, last, sequence } = file;
     let (family, first, last) = (family.name().into(), first.into(), last.into());
-    proto::SstFile { name, family, level, bytes, entries, first, last, sequence }
+    proto::SstFile { name, family, level, bytes, entries, tombstones, first, last, sequence }
 }
 
 fn wal_write(logged: LoggedWrite) -> proto::WalWrite {

@@ -36,7 +36,7 @@ const ANSWERS: usize = 16;
 /// store a small share of its time, however large or busy it is.
 const THRIFT: u64 = 100;
 
-/// An error is, after so many milliseconds at most: its time was spent waiting.
+/// An error or a sample is, after so many milliseconds at most: its time was spent waiting.
 const RETRY_MS: u64 = 2000;
 
 /// A load counts as that of now if it is of at most so many microseconds.
@@ -232,8 +232,9 @@ fn answered(model: &mut Model, query: Query, mut answer: Answer, took_ms: u64) {
         load.since(earlier);
     }
     let has_failed = matches!(&answer, Answer::Page(page) if is_error(page));
-    let pause =
-        took_ms.saturating_mul(THRIFT).clamp(1, if has_failed { RETRY_MS } else { u64::MAX });
+    let is_sample = matches!(&query, Query::Page { line, .. } if line.starts_with("top "));
+    let longest = if has_failed || is_sample { RETRY_MS } else { u64::MAX };
+    let pause = took_ms.saturating_mul(THRIFT).clamp(1, longest);
     // A load over a long time says little about now, so one more look follows soon.
     let is_average = matches!(&answer, Answer::Load(load) if load.over_us > RECENT_US);
     let due_ms = now_ms(model).saturating_add(if is_average { 1 } else { pause });

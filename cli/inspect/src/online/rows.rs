@@ -21,6 +21,11 @@ impl Session {
         Ok(self.ask(Kind::Get(get))?.rows.pop().map(|row| row.value))
     }
 
+    fn pages(&self, family: Family, rest: KeyRange, direction: Direction) -> Pages<'_> {
+        let (page, row, failure) = Default::default();
+        Pages { session: self, family, direction, rest, more: true, rows: 1, page, row, failure }
+    }
+
     /// The last rows of a range, last first. The server ends the page early if it grows large.
     pub(crate) fn last_page(&self, family: Family, keys: KeyRange, rows: u32) -> Result<Vec<Row>> {
         let scan = Scan { range: Some(range(family, keys)), reverse: true, rows };
@@ -39,18 +44,13 @@ impl Backend for Session {
         rest: KeyRange,
         direction: Direction,
     ) -> Result<Box<dyn Rows + '_>> {
-        let (page, row, failure) = Default::default();
-        Ok(Box::new(Pages {
-            session: self,
-            family,
-            direction,
-            rest,
-            more: true,
-            rows: 1,
-            page,
-            row,
-            failure,
-        }))
+        Ok(Box::new(self.pages(family, rest, direction)))
+    }
+
+    /// One call is enough for most collections.
+    fn whole(&self, family: Family, range: KeyRange, rows: u64) -> Result<Box<dyn Rows + '_>> {
+        let rows = u32::try_from(rows.saturating_add(1)).unwrap_or(u32::MAX);
+        Ok(Box::new(Pages { rows, ..self.pages(family, range, Direction::Forward) }))
     }
 
     fn live_rows(&self, family: Family, keys: KeyRange) -> Result<LivePage> {
@@ -184,9 +184,10 @@ fn family_stats(told: &proto::FamilyStats) -> Option<FamilyStats> {
 }
 
 fn sst_file(told: proto::SstFile) -> Option<SstFile> {
-    let proto::SstFile { name, family, level, bytes, entries, first, last, sequence } = told;
+    let proto::SstFile { name, family, level, bytes, entries, tombstones, first, last, sequence } =
+        told;
     let (family, first, last) = (Family::from_name(&family)?, first.into(), last.into());
-    Some(SstFile { name, family, level, bytes, entries, first, last, sequence })
+    Some(SstFile { name, family, level, bytes, entries, tombstones, first, last, sequence })
 }
 
 pub(super) fn logged_write(told: proto::WalWrite) -> Option<LoggedWrite> {

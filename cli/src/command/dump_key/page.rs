@@ -6,6 +6,7 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{SubkeyKey, list_position};
 use neokv_encoding::metadata::{Element, KeyType, LIST_MIDDLE, Packed};
 use neokv_encoding::rank::{Node, Root};
+use neokv_encoding::search::{IndexId, Kind, decode_strings};
 use neokv_encoding::slot::hash_tag;
 use neokv_encoding::spanning::{self, RowKey};
 use neokv_encoding::{bloom, field_expiry, side, stream};
@@ -13,6 +14,7 @@ use neokv_inspect::key::Key;
 use neokv_inspect::key_dump::{KeyRow, KeyRows, KeyState, Role, RowGroup};
 
 use crate::args::Annotate;
+use crate::command::joined;
 use crate::output::escape;
 use crate::output::json::Timestamp;
 use crate::output::stored_key::in_words;
@@ -55,7 +57,11 @@ fn summary(dump: &KeyRows) -> String {
         return match dump.state {
             KeyState::Meta => format!("{key}: cluster metadata record"),
             KeyState::Damaged => format!("{key}: corrupt record"),
-            _ if dump.groups.iter().all(|it| it.transaction_row().is_some()) => {
+            _ if dump
+                .groups
+                .iter()
+                .all(|it| it.transaction_row().is_some() || it.is_search_index()) =>
+            {
                 format!("{key}: absent")
             }
             _ => format!("{key}: absent, but rows of earlier versions remain"),
@@ -155,6 +161,7 @@ fn meaning(group: &RowGroup, dump: &KeyRows) -> &'static str {
         (Role::Shadowed, _) => "legacy-format row, superseded by the metadata record",
         (Role::Stale, _) => "stale expiry index entry, removed in the background",
         (Role::Damaged, _) => "corrupt keys",
+        _ if group.is_search_index() => "search index: what it holds of the key, and where",
         _ if group.is_side() && !group.rows.iter().any(is_of_rank_index) => {
             "field expiry: each time by its field, and the fields by their times"
         }
@@ -190,7 +197,11 @@ fn meaning(group: &RowGroup, dump: &KeyRows) -> &'static str {
 }
 
 /// All rows of a group, a line each.
-fn list(group: &RowGroup, dump: &KeyRows) -> Table {
+pub(super) fn list(group: &RowGroup, dump: &KeyRows) -> Table {
+    if group.is_search_index() {
+        let rows = group.rows.iter().map(|row| table::Row::new(index_cells(row))).collect();
+        return Table { titles: vec!["row", "value"], rows, overflow: Overflow::Cut };
+    }
     if group.is_side() && !group.rows.iter().any(is_of_rank_index) {
         let rows = group.rows.iter().map(|row| table::Row::new(expiry_cells(row))).collect();
         return Table { titles: vec!["by", "field", "expires"], rows, overflow: Overflow::Cut };
@@ -219,6 +230,19 @@ fn list(group: &RowGroup, dump: &KeyRows) -> Table {
     let row = |row| table::Row::new(cells(row, titles.len()));
     let rows = group.rows.iter().map(row).collect();
     Table { titles, rows, overflow: Overflow::Cut }
+}
+
+fn index_cells(row: &KeyRow) -> Vec<String> {
+    let key = in_words(&row.explained_key());
+    // The fields before the kind are the same in all rows of an index.
+    let own = key.split_once(" · kind ").map_or(key.as_str(), |(_, own)| own);
+    let is_definition =
+        IndexId::of_row(&row.key).is_some_and(|it| it.1 == [Kind::Definition as u8]);
+    let value = match decode_strings(&row.value) {
+        Ok(words) if is_definition => joined(words.iter().map(|it| escape::display(it)), " "),
+        _ => in_words(&row.explained_value()),
+    };
+    vec![own.into(), value]
 }
 
 fn is_of_rank_index(row: &KeyRow) -> bool {

@@ -83,7 +83,7 @@ impl Traced {
 
 impl Write {
     fn page(&self, region: u64, page: &mut Page) {
-        let Write { index, commands, concurrent, .. } = self;
+        let Write { index, commands, .. } = self;
         part(&format!("3. The leader appends the command to the log as entry {index}"), page);
         match commands {
             1 => page.explained(&outline(&self.entry.0), &self.entry.0),
@@ -96,12 +96,15 @@ impl Write {
         }
         part("5. Applying the entry writes rows", page);
         changed_rows::table(&self.rows, self.more, page);
-        if *concurrent > 0 {
-            page.dim(&format!(
-                "the output includes the changes of {concurrent} concurrent commands on these keys"
-            ));
-        }
+        self.note.iter().for_each(|note| page.dim(note));
     }
+}
+
+/// The warning that the rows are not only those of the traced command.
+pub(super) fn concurrent_note(commands: usize) -> Option<String> {
+    (commands > 0).then(|| {
+        format!("the output includes the changes of {commands} concurrent commands on these keys")
+    })
 }
 
 impl Transaction {
@@ -111,11 +114,12 @@ impl Transaction {
         part("4. Raft commits its steps in the logs of their Regions", page);
         for it in &self.entries {
             let place = format!("  Region {}, entry {}: ", it.region, it.index);
-            page.hanging(&place, &format!("{} {}", it.name, it.role().1));
+            page.hanging(&place, &format!("{} {}", it.name, it.what));
         }
         page.dim("only the Regions of the named keys that have a replica on this store are shown");
         part("5. Applying the entries writes rows", page);
         changed_rows::table(&self.rows, self.more, page);
+        self.note.iter().for_each(|note| page.dim(note));
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Instant;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::spanning::TransactionId;
 use neokv_inspect::Source;
+use neokv_inspect::entry::LogEntry;
 use neokv_inspect::online::Session;
 use neokv_inspect::raft::{self, LogQuery};
 use neokv_redis::command::spanning::Step;
@@ -27,6 +28,7 @@ pub(super) struct Logged {
     pub(super) index: Number,
     /// Its command, such as TXNBEGIN.
     pub(super) name: String,
+    pub(super) what: &'static str,
     #[serde(skip)]
     id: TransactionId,
     #[serde(skip)]
@@ -41,18 +43,16 @@ pub(super) struct Logs {
     spans_regions: bool,
 }
 
-impl Logged {
-    /// Its place in the protocol, and what it does.
-    pub(super) fn role(&self) -> (u8, &'static str) {
-        match self.step {
-            Step::Begin(_) => (0, "writes the record, and locks the keys of this Region"),
-            Step::Lock(_) => (1, "locks keys"),
-            Step::Commit(..) => (2, "decides, and writes the keys of this Region"),
-            Step::Abort => (3, "asks for the decision"),
-            Step::Resolve(..) => (4, "writes and unlocks keys"),
-            Step::Release(_) => (4, "unlocks keys"),
-            Step::Forget => (5, "deletes the record"),
-        }
+/// A step's place in the protocol, and what it does.
+fn role(step: &Step) -> (u8, &'static str) {
+    match step {
+        Step::Begin(_) => (0, "writes the record, and locks the keys of this Region"),
+        Step::Lock(_) => (1, "locks keys"),
+        Step::Commit(..) => (2, "decides, and writes the keys of this Region"),
+        Step::Abort => (3, "asks for the decision"),
+        Step::Resolve(..) => (4, "writes and unlocks keys"),
+        Step::Release(_) => (4, "unlocks keys"),
+        Step::Forget => (5, "deletes the record"),
     }
 }
 
@@ -83,7 +83,7 @@ impl Logs {
             let has_home = steps.iter().any(|it| matches!(it.step, Step::Commit(..)));
             let patience = if has_home { 10 * LAST_ANSWER } else { LAST_ANSWER };
             if steps.iter().any(|it| it.step == Step::Forget) || began.elapsed() > patience {
-                steps.sort_by_key(|it| it.role().0);
+                steps.sort_by_key(|it| role(&it.step).0);
                 return Ok(Some((id, steps)));
             }
             std::thread::sleep(LAST_ANSWER / 50);
@@ -102,25 +102,45 @@ impl Logs {
         steps.iter().rfind(has_all).or_else(|| steps.iter().rfind(has_any)).map(|it| it.id)
     }
 
+    /// How many commands that are no steps of this transaction have named its keys since.
+    pub(super) fn concurrent(&self, source: &Source, id: TransactionId) -> Result<usize, CliError> {
+        let entries = self.entries(source)?;
+        let commands = entries.iter().flat_map(|(_, it)| entry::commands(it));
+        let keys = commands.map(|command| match Step::parse(entry::words(command)) {
+            Some((other, _)) if other == id => Vec::new(),
+            Some((_, step)) => step.keys(),
+            None => entry::keys(command),
+        });
+        Ok(keys.filter(|keys| keys.iter().any(|key| self.keys.contains(key))).count())
+    }
+
     /// The steps of all transactions that the store has applied since.
     fn steps(&self, source: &Source) -> Result<Vec<Logged>, CliError> {
         let mut steps = Vec::new();
+        for (region, it) in self.entries(source)? {
+            steps.extend(entry::commands(&it).iter().map(entry::words).filter_map(|words| {
+                let (id, step) = Step::parse(words)?;
+                let name = String::from_utf8_lossy(words.first()?).to_uppercase();
+                let what = role(&step).1;
+                Some(Logged { region, index: Number(it.index), name, what, id, step })
+            }));
+        }
+        Ok(steps)
+    }
+
+    /// The entries that the store has applied since, each with its Region.
+    fn entries(&self, source: &Source) -> Result<Vec<(Number, LogEntry)>, CliError> {
+        let mut entries = Vec::new();
         for (&region, before) in &self.applied {
-            let (from, limit) = (Some(before.saturating_add(1)), usize::MAX);
             // A Region that has left the store meanwhile has no log here.
             let to @ Some(_) = source.progress.get(&region).and_then(|it| it.applied) else {
                 continue;
             };
-            for it in
-                raft::log(source, &LogQuery { region: Some(region), from, to, limit })?.entries
-            {
-                steps.extend(entry::commands(&it).iter().map(entry::words).filter_map(|words| {
-                    let (id, step) = Step::parse(words)?;
-                    let name = String::from_utf8_lossy(words.first()?).to_uppercase();
-                    Some(Logged { region: Number(region), index: Number(it.index), name, id, step })
-                }));
-            }
+            let from = Some(before.saturating_add(1));
+            let query = LogQuery { region: Some(region), from, to, limit: usize::MAX };
+            let log = raft::log(source, &query)?.entries;
+            entries.extend(log.into_iter().map(|it| (Number(region), it)));
         }
-        Ok(steps)
+        Ok(entries)
     }
 }

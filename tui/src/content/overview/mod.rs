@@ -91,6 +91,12 @@ fn add_views(content: &mut Content, model: &Model) {
             .views
             .extend(commands.map(|(name, line)| (name.into(), View::Command(line.into()))));
     }
+    if model.survey().is_some_and(|survey| survey.kind != SourceKind::Files) {
+        for name in ["keys", "clients", "slow"] {
+            let line = format!("top {name}");
+            content.views.push((line.clone(), View::Command(line)));
+        }
+    }
 }
 
 fn state(model: &Model, snapshot: &Snapshot, store: u64) -> Span<'static> {

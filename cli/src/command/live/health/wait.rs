@@ -1,4 +1,5 @@
-//! `store wait`: returns once any one store can stop without costing a Region its quorum.
+//! `store wait`: returns once any one store can stop without costing a Region its quorum, and
+//! every drain has ended.
 //!
 //! Under writes a follower is never level with its leader. So the stores are asked in rounds, and a
 //! voter has caught up if it has applied what its leader had committed one round earlier.
@@ -18,6 +19,7 @@ use crate::code::Exit;
 use crate::command::live;
 use crate::environment::Environment;
 use crate::error::CliError;
+use crate::model::ClusterModel;
 use crate::output::table::Page;
 use crate::output::{Answer, print};
 
@@ -54,6 +56,7 @@ pub(crate) fn run(
                 let (wanted, earlier) = (known.wanted_replicas(), before.as_ref());
                 let mut found = obstacles(wanted, earlier.unwrap_or(&Reports::new()), &now);
                 found.extend(super::heartbeat_problems(&known, &now));
+                found.extend(drains(&known));
                 before = Some(now);
                 (Some(known), found)
             }
@@ -78,6 +81,13 @@ pub(crate) fn run(
     let header = live::header(&cluster, known.as_ref(), environment);
     let exit = print(&waited, Some(&header), &args.output, environment)?;
     Ok(if waited.is_safe { exit } else { Exit::NoAnswer })
+}
+
+/// A sentence for each store that is being drained.
+fn drains(known: &ClusterModel) -> impl Iterator<Item = String> {
+    known.members().filter(|store| store.record.drain).map(|store| {
+        format!("store {} is being drained; replicas left: {}", store.id, store.report.replicas)
+    })
 }
 
 /// Why no store should be stopped yet, from the reports of two rounds.

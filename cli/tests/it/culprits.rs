@@ -1,0 +1,69 @@
+//! The tools find what fills a server and what keeps a cluster busy.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use neoctl::playground::until;
+use serde_json::json;
+
+use crate::real::Real;
+
+#[test]
+fn the_largest_keys_are_those_with_the_most_bytes() {
+    let real = Real::alone(&[]);
+    let value = "x".repeat(3_000_000);
+    let mut client = real.connect();
+    client.call(&["HSET", "heavy", "a", &value, "b", &value, "c", &value]).unwrap();
+    for field in 0..100 {
+        client.call(&["HSET", "many", &field.to_string(), "1"]).unwrap();
+    }
+    client.call(&["HSET", "packed", "a", "1", "b", "2", "c", "3", "d", "4"]).unwrap();
+    let big = real.json("keys big");
+    let rows = big["rows"].as_array().unwrap().iter();
+    let found = Vec::from_iter(rows.map(|it| json!([it["key"]["decoded"], it["bytes"]])));
+    assert_eq!(json!(found), json!([["heavy", 9_000_003], ["many", 290], ["packed", 8]]));
+}
+
+#[test]
+fn hot_keys_busy_clients_and_slow_commands_are_named() {
+    let real = Real::alone(&[]);
+    real.redis("CONFIG SET slowlog-log-slower-than 0");
+    let is_over = AtomicBool::new(false);
+    let [keys, clients] = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut client = real.connect();
+            client.call(&["CLIENT", "SETNAME", "culprit"]).unwrap();
+            while !is_over.load(Ordering::Relaxed) {
+                client.call(&["MGET", "{é}hot", "{é}hot", "{é}warm"]).unwrap();
+            }
+        });
+        let sample = |line| until(line, || Ok(real.json(line)["rows"].get(0).cloned()));
+        let found = ["top keys", "top clients"].map(sample);
+        is_over.store(true, Ordering::Relaxed);
+        found.map(Result::unwrap)
+    });
+    assert_eq!(keys["key"]["decoded"], "{é}hot");
+    assert_eq!(clients["name"], "culprit");
+    assert_eq!(clients["last_command"], "mget");
+    assert!(real.json("top slow --limit 0").to_string().contains("MGET"));
+    assert_eq!(real.json("top keys")["rows"], json!([]));
+    assert_eq!(real.json("top clients")["rows"], json!([]));
+}
+
+#[test]
+fn a_dump_has_the_rows_of_the_search_indexes() {
+    let real = Real::alone(&[]);
+    real.redis("FT.CREATE pets ON HASH PREFIX 1 pet: SCHEMA kind TAG age NUMERIC");
+    real.redis("HSET pet:1 kind cat age 3");
+    real.redis("HSET other kind cat age 3");
+    let index = |key: &str| {
+        let dump = real.json(&format!("dump-key {key}"));
+        dump["groups"].as_array().unwrap().iter().find(|it| it["family"] == "default").cloned()
+    };
+    let group = until("the key is indexed", || Ok(index("pet:1"))).unwrap();
+    let rows = group["rows"].as_array().unwrap().iter();
+    let rows = Vec::from_iter(rows.map(|it| it["summary"].as_str().unwrap()));
+    let kinds = Vec::from_iter(rows.iter().map(|it| it.split(' ').next().unwrap()));
+    assert_eq!(kinds, ["key", "definition", "summary", "number", "term"], "{rows:?}");
+    assert!(rows[1].contains("PREFIX 1 pet:") && rows[4].contains("\"cat\""), "{rows:?}");
+    assert_eq!(index("other"), None);
+}
