@@ -69,8 +69,6 @@ fn a_cache_keeps_to_its_limit_through_a_failover_beside_other_tenants() {
     cluster.put_limited_namespace(2, "full", "red", &["--maxmemory=1"]).unwrap();
     let refusal = cluster.neoctl("namespace put 0 --maxmemory 1gb").unwrap_err().to_string();
     assert!(refusal.contains("CONFIG SET maxmemory"), "{refusal}");
-    until("the tenant is full", || replies(&cluster, "red", "SET key value", "-OOM "));
-    assert!(replies(&cluster, "red", "INFO errorstats", "errorstat_OOM"));
     cluster.client().insist(&["SET", "job", "1"]).unwrap();
 
     let peak = AtomicU64::new(0);
@@ -104,6 +102,9 @@ fn a_cache_keeps_to_its_limit_through_a_failover_beside_other_tenants() {
             cluster.kill(cluster.busiest().unwrap()).unwrap();
         }
     }
+    // Only now, because a store counts the errors of all tenants together.
+    until("the tenant is full", || replies(&cluster, "red", "SET key value", "-OOM "));
+    assert!(replies(&cluster, "red", "INFO errorstats", "errorstat_OOM"));
     assert!(peak.into_inner() <= LIMIT * 115 / 100);
     let leader = cluster.busiest().unwrap();
     let client = &mut cluster.server(leader).unwrap().connect().unwrap();
@@ -113,7 +114,7 @@ fn a_cache_keeps_to_its_limit_through_a_failover_beside_other_tenants() {
     until("the list has them", || {
         listed(&cluster, 1).is_some_and(|it| it.abs_diff(stored) < 50_000)
     });
-    assert_eq!([listed(&cluster, 0), listed(&cluster, 2)], [Some(4), Some(8)]);
+    until("and the others", || [listed(&cluster, 0), listed(&cluster, 2)] == [Some(4), Some(8)]);
 }
 
 #[test]
