@@ -90,7 +90,8 @@ fn a_cache_keeps_to_its_limit_through_a_failover_beside_other_tenants() {
     for round in 0..2 {
         std::thread::scope(|scope| {
             for client in 0..4 {
-                let (load, cluster) = (&load, &cluster);
+                let load = &load;
+                let cluster = &cluster;
                 scope.spawn(move || load(cluster, 4 * round + client));
             }
         });
