@@ -77,7 +77,7 @@
 //! | --- | --- |
 //! | append | transactions and scripts over several lists are strictly serializable |
 //! | transfers | with `WATCH`, every read sees the same total; with `--spanning`, so does the cut of a backup |
-//! | leases | a key or hash field lives while it is renewed, and never comes back; clock faults allow their offset (`docs/guarantees.md`); with `--spanning`, the time that scripts store in a key never goes back |
+//! | leases | a key or hash field lives while it is renewed, and never comes back; clock faults allow their offset (`docs/guarantees.md`); with `--spanning`, the time that scripts store in a key never goes back, and a read sees the write before it |
 //! | queues | no job is given twice, only an unanswered pop loses one, and no waiter sleeps beside one |
 //! | model | commands on large strings, lists, hashes, sets, sorted sets and streams reply as a model does |
 //! | cache | a changed key is invalidated within 5 s, or the connection ends |

@@ -4,7 +4,7 @@
 //! transaction that leaves a mark, under a WATCH of the lease.
 
 use fastrand::Rng;
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{join_all, try_join, try_join_all};
 use parking_lot::Mutex;
 
 use super::{Checked, leaves, numbers, violation};
@@ -50,7 +50,29 @@ pub async fn run(scenario: &Scenario) -> Checked {
     let holders = [(0, 400), (1, 1000), (2, 4500)];
     let holders = holders.map(|(holder, ttl_ms)| hold_many(scenario, holder, ttl_ms));
     let stampers = try_join_all([(); 2].map(|()| stamp_time(scenario)));
-    tokio::try_join!(biased; try_join_all(holders), count_fields(scenario), stampers).map(drop)
+    let others = try_join(count_fields(scenario), read_own_writes(scenario));
+    tokio::try_join!(biased; try_join_all(holders), others, stampers).map(drop)
+}
+
+/// Reads a counter right after increasing it. A write across Regions is acknowledged before it
+/// reaches all its keys, so the read has to wait for the lock.
+async fn read_own_writes(scenario: &Scenario) -> Checked {
+    if !scenario.data_path.spans {
+        return Ok(());
+    }
+    let mut session = Session::new(scenario);
+    while pace::next_turn(1000).await {
+        let mut keys = ["a", "b", "c"];
+        session.rng.shuffle(&mut keys);
+        let increments = keys.map(|key| format!("INCR {key}"));
+        let write = session.call(keys[0], Request::transaction(&increments)).await;
+        let Some(&written) = numbers(&write)?.first() else { continue };
+        let read = session.call(keys[0], Request::plain(format!("GET {}", keys[0]))).await;
+        if numbers(&read)?.iter().any(|found| *found < written) {
+            return violation("a read has missed an acknowledged write", [&write, &read]);
+        }
+    }
+    Ok(())
 }
 
 /// Stores the time in an undeclared key, as a rate limiter does. It must never go back.
