@@ -7,6 +7,7 @@ import redis
 for protocol in [2, 3]:
     client = redis.Redis.from_url(sys.argv[1], decode_responses=True, protocol=protocol)
     client.delete("seen")
+    assert "bf.add" in client.command_list(module="bf")
     filters = client.bf()
     assert filters.create("seen", 0.001, 2, expansion=3)
     assert filters.add("seen", "a") == 1

@@ -17,7 +17,7 @@ for options in [{}, {"protocol": 2}, {"protocol": 3}]:
     if sys.argv[2] == "standalone":
         for modules in [client.module_list(), client.info().get("modules", [])]:
             versions = [(it["name"], it["ver"]) for it in modules]
-            check(versions, [("ReJSON", 80004), ("search", 80004)])
+            check(versions, [("ReJSON", 80004), ("search", 80004), ("bf", 80004)])
         check("json.get" in client.command_list(module="ReJSON"), True)
     json = client.json()
     user = {"name": "Zoë", "visits": 1, "tags": ["a"], "admin": False, "home": {"zip": None}}

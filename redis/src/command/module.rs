@@ -1,5 +1,5 @@
-//! MODULE. Nothing can be loaded, but JSON and search are listed as the modules that they are in
-//! Redis, because tools look for those before they send their commands.
+//! MODULE. Nothing can be loaded, but JSON, search and Bloom filters are listed as the modules that
+//! they are in Redis, because tools look for those before they send their commands.
 
 use neokv_resp::Reply;
 
@@ -14,8 +14,11 @@ pub(super) struct Module {
     pub(super) category: &'static str,
 }
 
-pub(super) const MODULES: [Module; 2] =
-    [Module { name: "ReJSON", category: "@json" }, Module { name: "search", category: "@search" }];
+pub(super) const MODULES: [Module; 3] = [
+    Module { name: "ReJSON", category: "@json" },
+    Module { name: "search", category: "@search" },
+    Module { name: "bf", category: "@bloom" },
+];
 
 /// Release 8.0.4, whose filters and JSON.DEL are those of NeoKV. Later ones have options that it
 /// lacks.
@@ -29,9 +32,9 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
             "module|help", 2, session!(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
                 "List the MODULE subcommands.";
             "module|list", 2, session!(list), [Admin NoScript], "4.0.0", "O(1)",
-                "List the built-in JSON and search commands as modules.",
+                "List the built-in JSON, search and Bloom commands as modules.",
                 tips: &["nondeterministic_output_order"],
-                help: &["LIST", "    Lists the built-in JSON and search commands as modules."];
+                help: &["LIST", "    Lists the built-in commands that are modules in Redis."];
         },
         unsupported: Some("ERR unknown subcommand: modules are not supported, only MODULE LIST");
 };

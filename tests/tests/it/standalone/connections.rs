@@ -211,9 +211,10 @@ const CONNECTION: &[(&str, &str)] = &[
     (
         "HELLO 2 AUTH default x",
         "*14 $6 server $5 redis $7 version $5 7.2.4 $5 proto :2 $2 id :{} $4 mode $10 standalone \
-         $4 role $6 master $7 modules *2 \
+         $4 role $6 master $7 modules *3 \
          *8 $4 name $6 ReJSON $3 ver :80004 $4 path $0  $4 args *0 \
-         *8 $4 name $6 search $3 ver :80004 $4 path $0  $4 args *0",
+         *8 $4 name $6 search $3 ver :80004 $4 path $0  $4 args *0 \
+         *8 $4 name $2 bf $3 ver :80004 $4 path $0  $4 args *0",
     ),
     ("AUTH default x", "+OK"),
     ("AUTH foo x", "-WRONGPASS invalid username-password pair or user is disabled."),

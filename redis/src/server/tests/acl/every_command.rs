@@ -136,7 +136,7 @@ impl Server {
     /// All that a user receives for these calls. If it `listens`, the secret is published and
     /// written after the first reply.
     async fn transcript(&mut self, user: &str, calls: &[Call], listens: bool) -> String {
-        // The reply to HELLO ends with two modules.
+        // The reply to HELLO ends with three modules.
         const MODULE_END: &str = "args\r\n*0\r\n";
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
         let (mut sent, mut received) = (bytes::BytesMut::new(), Vec::new());
@@ -144,7 +144,7 @@ impl Server {
         calls.iter().for_each(|call| encode_command(call, &mut sent));
         let replies = |received: &[u8]| {
             let text = String::from_utf8_lossy(received);
-            text.splitn(3, MODULE_END).nth(2).unwrap_or_default().to_owned()
+            text.splitn(4, MODULE_END).nth(3).unwrap_or_default().to_owned()
         };
         if listens {
             stream.write_all(&sent.split()).await.unwrap();
