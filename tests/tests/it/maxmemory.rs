@@ -7,6 +7,7 @@ use neokv_tests::cluster::{Cluster, Options};
 use neokv_tests::process::Server;
 
 use crate::backup::{path, run};
+use crate::elastic::reshape;
 use crate::scenario::Scenario;
 use crate::support::{ask, check, info, show, until};
 
@@ -116,6 +117,25 @@ fn a_cache_keeps_to_its_limit_through_a_failover_beside_other_tenants() {
         listed(&cluster, 1).is_some_and(|it| it.abs_diff(stored) < 50_000)
     });
     until("and the others", || [listed(&cluster, 0), listed(&cluster, 2)] == [Some(4), Some(8)]);
+}
+
+#[test]
+fn stored_bytes_stay_the_same_through_splits_and_merges() {
+    let cluster = Scenario::start(1, &[]);
+    cluster.put_namespace(1, "shop", "blue").unwrap();
+    let mut client = cluster.client().with_token("blue");
+    for number in 0..100 {
+        let key = format!("k{number}");
+        client.insist(&["SET", &key, &value_of(&key)]).unwrap();
+    }
+    for (written, splits) in (100..).zip([true, true, false, false]) {
+        until("the keys are measured", || listed(&cluster, 1) == Some(written * 1000));
+        reshape(&cluster, splits);
+        // With another key, an old figure cannot pass for the new one.
+        let key = format!("k{written}");
+        client.insist(&["SET", &key, &value_of(&key)]).unwrap();
+    }
+    until("the keys are measured", || listed(&cluster, 1) == Some(104_000));
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 use std::time::UNIX_EPOCH;
 
+use neoctl::playground::until;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::KeyRecord;
@@ -96,6 +97,29 @@ pub(crate) fn check_keys(mut call: impl FnMut(&[&str]) -> Reply, expected: &Valu
     }
     assert_eq!(call(&["SADD", "upgraded", "yes"]), Reply::Integer(1));
     assert_eq!(call(&["DEL", "upgraded"]), Reply::Integer(1));
+}
+
+/// The bytes of all strings in a part of `expected.json`.
+fn bytes_of(value: &Value) -> usize {
+    match value {
+        Value::String(text) => text.chars().count(),
+        Value::Array(items) => items.iter().map(bytes_of).sum(),
+        Value::Object(fields) => fields.iter().map(|(name, it)| name.len() + bytes_of(it)).sum(),
+        _ => 0,
+    }
+}
+
+/// The server measures the keys and values within 10%.
+fn check_stored_bytes(mut call: impl FnMut(&[&str]) -> Reply, expected: &Value) {
+    let keys = expected["keys"].as_object().unwrap();
+    let wanted: usize = keys.iter().map(|(key, it)| key.len() + bytes_of(&it["value"])).sum();
+    let info = until("the keys are measured", || {
+        let info = text(&call(&["INFO", "memory"]));
+        Ok(info.contains("stored_bytes_complete:1").then_some(info))
+    });
+    let info = info.unwrap();
+    let stored = info.lines().find_map(|line| line.strip_prefix("stored_bytes:")).unwrap();
+    assert!(stored.parse::<usize>().unwrap().abs_diff(wanted) <= wanted / 10, "{stored}, {wanted}");
 }
 
 /// Runs `neoctl` on a stopped server's directory with its log applied, and returns the answer.
@@ -300,6 +324,7 @@ fn check_server(data: &Path, expected: &Value, start: impl FnOnce() -> Server) {
     for _ in 0..2 {
         let mut connection = server.connect().unwrap();
         check_keys(|words| connection.call(words).unwrap(), expected);
+        check_stored_bytes(|words| connection.call(words).unwrap(), expected);
         server.restart().unwrap();
     }
     assert!(server.terminate().unwrap().success());

@@ -168,3 +168,27 @@ impl Limit {
         self.accesses.as_deref().zip(self.setting.policy.order())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn writers_add_half_of_what_is_evicted_while_eviction_is_behind() {
+        let stored = Arc::new(AtomicU64::new(1050));
+        let setting = Setting { bytes: 1000, policy: Policy::AllKeys(Order::Lru) };
+        let limit = Limit::new(setting, stored.clone(), None);
+        let write = |bytes| limit.wait(bytes, Instant::now() + Duration::from_secs(1));
+        assert!(write(10).await.is_ok(), "5% over the limit");
+
+        stored.store(2000, Ordering::Relaxed);
+        let refusal = write(10).await.unwrap_err().to_string();
+        assert!(refusal.starts_with("BUSY eviction is behind"), "{refusal}");
+
+        limit.note_evicted(100);
+        for _ in 0..5 {
+            assert!(write(10).await.is_ok());
+        }
+        assert!(write(10).await.is_err());
+    }
+}

@@ -1,7 +1,9 @@
 use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::Weight;
+use neokv_encoding::spanning::TransactionId;
 
 use super::*;
+use crate::command::spanning::Step;
 use crate::testing::Bench;
 
 fn record(bench: &Bench, key: &'static str) -> Vec<u8> {
@@ -33,6 +35,21 @@ fn a_collection_that_was_created_again_is_not_evicted() {
     bench.run("SADD s a");
     let stale = eviction(&bench, "s");
     bench.check(&[("DEL s", "1"), ("SADD s a", "1"), (&stale, "0"), ("SCARD s", "1")]);
+}
+
+#[test]
+fn a_locked_key_is_left_alone() {
+    let mut bench = Bench::new();
+    // Locks are in the family of the expiry index.
+    bench.has_stale_expiries = true;
+    bench.run("SET k v");
+    let line = eviction(&bench, "k");
+    let id = TransactionId { age_us: 1, coordinator: 1, number: 1, home: 0 };
+    let rows = vec![UserKey::new(0, "k".into()).metadata().into()];
+    bench.call(Step::Lock(rows.clone()).words(id));
+    bench.check(&[(&line, "0")]);
+    bench.call(Step::Release(rows).words(id));
+    bench.check(&[(&line, "1")]);
 }
 
 #[test]
