@@ -1,11 +1,22 @@
 //! The tools find what fills a server and what keeps a cluster busy.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use neoctl::playground::until;
+use neoctl::redis::{Connection, Credentials};
 use serde_json::json;
 
-use crate::real::Real;
+use crate::real::{Real, TIMEOUT, column};
+
+/// Ends a load when it is dropped, so that a test that fails does not hang.
+struct EndOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for EndOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
 
 #[test]
 fn the_largest_keys_are_those_with_the_most_bytes() {
@@ -37,9 +48,8 @@ fn hot_keys_busy_clients_and_slow_commands_are_named() {
             }
         });
         let sample = |line| until(line, || Ok(real.json(line)["rows"].get(0).cloned()));
-        let found = ["top keys", "top clients"].map(sample);
-        is_over.store(true, Ordering::Relaxed);
-        found.map(Result::unwrap)
+        let _load = EndOnDrop(&is_over);
+        ["top keys", "top clients"].map(sample).map(Result::unwrap)
     });
     assert_eq!(keys["key"]["decoded"], "{é}hot");
     assert_eq!(clients["name"], "culprit");
@@ -47,6 +57,37 @@ fn hot_keys_busy_clients_and_slow_commands_are_named() {
     assert!(real.json("top slow --limit 0").to_string().contains("MGET"));
     assert_eq!(real.json("top keys")["rows"], json!([]));
     assert_eq!(real.json("top clients")["rows"], json!([]));
+}
+
+#[test]
+fn the_culprits_of_all_stores_are_in_one_list() {
+    let real = Real::cluster(3);
+    let is_over = AtomicBool::new(false);
+    let load = |store: u16| {
+        let address = real.0.address(store);
+        let mut client = Connection::open(&address, &Credentials::default(), TIMEOUT).unwrap();
+        client.call(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]).unwrap();
+        while !is_over.load(Ordering::Relaxed) {
+            // One key of each Region. A store redirects those that it does not lead.
+            for key in ["a", "b", "c"] {
+                client.call(&["GET", key]).unwrap();
+            }
+        }
+    };
+    let lists = |line: &str, pointer: &str, wanted: [&str; 3]| {
+        let wanted = BTreeSet::from(wanted.map(str::to_owned));
+        let found = || BTreeSet::from_iter(column(&real.json(line)["rows"], pointer));
+        until(line, || Ok((found() == wanted).then_some(())))
+    };
+    std::thread::scope(|scope| {
+        let _load = EndOnDrop(&is_over);
+        for store in 1..=3 {
+            scope.spawn(move || load(store));
+        }
+        lists("top keys", "/key/decoded", ["a", "b", "c"]).unwrap();
+        lists("top clients", "/store", ["1", "2", "3"]).unwrap();
+        lists("top slow --limit 0", "/store", ["1", "2", "3"]).unwrap();
+    });
 }
 
 #[test]

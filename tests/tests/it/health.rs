@@ -163,6 +163,22 @@ fn a_rolling_restart_under_writes_keeps_every_quorum() {
 }
 
 #[test]
+fn store_wait_ends_only_after_a_drain() {
+    let mut cluster = Scenario::start(3, &[]);
+    until_healthy(&cluster);
+    let id = cluster.id(0).unwrap();
+    let spare = cluster.add_store(&[]).unwrap();
+    until("the new store is ready", || cluster.says(spare, "INFO neokv", "ready:1"));
+    // Now the replicas have nowhere to go.
+    cluster.pause(spare).unwrap();
+    cluster.neoctl(&format!("store drain {id}")).unwrap();
+    expect(&cluster, "store wait --max-wait 1ms", 6, &[&format!("store {id} is being drained")]);
+    cluster.resume(spare).unwrap();
+    expect(&cluster, "store wait", 0, &["caught up"]);
+    expect(&cluster, &format!("store show {id}"), 0, &["drained"]);
+}
+
+#[test]
 fn stores_stay_ready_while_regions_move_and_are_not_during_a_restore() {
     let mut cluster = Scenario::start(3, &[]);
     let address = with_probes(&mut cluster, Node::Store(0));
