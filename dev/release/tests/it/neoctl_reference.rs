@@ -81,15 +81,20 @@ fn table(titles: &[&str], rows: &str) -> String {
     format!("\n{}{}{rows}", row(titles), row(&vec!["---"; titles.len()]))
 }
 
-/// The table of a command's arguments, without those that it inherits from its parent.
-fn arguments(command: &Command, parent: Option<&Command>) -> String {
+/// A command's arguments, without those that it inherits from its parent.
+fn own_arguments<'a>(command: &'a Command, parent: Option<&Command>) -> Vec<&'a Arg> {
     let is_listed = |arg: &&Arg| {
         let mut above = parent.into_iter().flat_map(|parent| parent.get_arguments());
         let is_inherited = arg.is_global_set() && above.any(|it| it.get_id() == arg.get_id());
         let is_built_in = matches!(arg.get_action(), ArgAction::Help | ArgAction::Version);
         !(is_inherited || is_built_in || arg.is_hide_set())
     };
-    let rows: String = command.get_arguments().filter(is_listed).map(argument_row).collect();
+    command.get_arguments().filter(is_listed).collect()
+}
+
+/// The table of a command's own arguments.
+fn arguments(command: &Command, parent: Option<&Command>) -> String {
+    let rows: String = own_arguments(command, parent).into_iter().map(argument_row).collect();
     table(&["Argument", "Description", "Variable"], &rows)
 }
 
@@ -107,6 +112,20 @@ fn index(command: &Command, path: &str) -> String {
     table(&["Command", "Description"], &subcommands(command).map(entry).collect::<String>())
 }
 
+/// The table of a command whose many forms are too small for a section each.
+fn forms(command: &Command) -> String {
+    let entry = |form: &Command| {
+        let mut arguments = own_arguments(form, Some(command));
+        arguments.sort_by_key(|argument| !argument.is_positional());
+        let spelled = Vec::from_iter(arguments.into_iter().map(spelling));
+        let about = sentence(&form.get_about().unwrap().to_string());
+        row(&[code(form.get_name()).as_str(), spelled.join(" ").as_str(), about.as_str()])
+    };
+    let rows: String = subcommands(command).map(entry).collect();
+    let forms = table(&["Form", "Arguments", "Description"], &rows);
+    format!("{forms}\nEach form's `--help` describes its arguments, and has an example.\n")
+}
+
 /// Appends a section for every command below the one that `path` names.
 fn write_sections(page: &mut String, parent: &Command, path: &str) {
     for command in subcommands(parent) {
@@ -115,6 +134,10 @@ fn write_sections(page: &mut String, parent: &Command, path: &str) {
         let about = command.get_long_about().or(command.get_about()).unwrap().to_string();
         page.extend(about.split("\n\n").map(paragraph));
         page.extend(command.get_visible_aliases().map(|alias| format!("\nAlias: `{alias}`.\n")));
+        if path == "neoctl encode" {
+            page.push_str(&forms(command));
+            continue;
+        }
         if !command.has_subcommands() {
             let examples = command.get_before_help().map(ToString::to_string).unwrap_or_default();
             let text = format!("{}\n\n{examples}", command.clone().render_usage());
