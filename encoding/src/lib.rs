@@ -55,6 +55,7 @@
 //! | [`stream`] | entries, consumer groups and pending entries of a stream |
 //! | [`bloom`] | which bits an item of a Bloom filter sets, and in which row |
 //! | [`metadata`] | types, expiries, sizes: the record of a user key |
+//! | [`opaque`] | types that leave and enter the store as their rows |
 //! | [`eviction`] | eviction policies, and the condition of a logged eviction |
 //! | [`epoch`] | which shape of a Region a request or an entry refers to |
 //! | [`raft`] | log entries, votes, memberships |
@@ -119,6 +120,7 @@ pub mod lineage;
 pub mod marker;
 pub mod meta;
 pub mod metadata;
+pub mod opaque;
 pub mod proto;
 pub mod raft;
 pub mod rank;

@@ -8,7 +8,7 @@
 //! | set | SMEMBERS | family `subkey`: the member in the key |
 //! | zset | ZRANGE 0 -1 WITHSCORES | family `zset_score`: score and member in the key |
 //! | stream | XRANGE - + | family `subkey`: the id in the key, fields and values in the value |
-//! | Bloom filter | no command | family `subkey`: each row in words, as a field of a hash |
+//! | an opaque type | no command | family `subkey`: each row in words, as a field of a hash |
 //!
 //! The elements of a packed hash, list, set or zset come from its record.
 
@@ -17,8 +17,9 @@ use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::{self, Row};
 use neokv_encoding::key::{ScoreKey, SubkeyKey, UserKey};
 use neokv_encoding::metadata::{Element, KeyRecord, KeyType, Packed};
+use neokv_encoding::opaque::Opaque;
 use neokv_encoding::stream::{self, Id, Subkey};
-use neokv_encoding::{DecodeError, bloom, chunk, double, side, v1};
+use neokv_encoding::{DecodeError, chunk, double, side, v1};
 
 use crate::error::InspectError;
 use crate::key_dump::{self, KeyRow, KeyRows, KeyState, Role};
@@ -148,16 +149,18 @@ fn value(kind: KeyType, dump: &KeyRows) -> Result<Contents, DecodeError> {
         KeyType::List => Ok(Contents::List(parts.map(|row| row.value.clone()).collect())),
         KeyType::Set => parts.map(name).collect::<Result<_, _>>().map(Contents::Set),
         KeyType::Stream => entries(parts).map(Contents::Stream),
-        KeyType::Bloom => parts.map(filter_row).collect::<Result<_, _>>().map(Contents::Hash),
         KeyType::Zset => {
             live(dump, Family::ZsetScore).map(scored).collect::<Result<_, _>>().map(Contents::Zset)
+        }
+        _ if let Some(opaque) = Opaque::of(kind) => {
+            parts.map(|row| described(opaque, row)).collect::<Result<_, _>>().map(Contents::Hash)
         }
         _ => blob(dump).map(Contents::Blob),
     }
 }
 
-fn filter_row(row: &KeyRow) -> Result<(Bytes, Bytes), DecodeError> {
-    let [name, content] = bloom::describe(&SubkeyKey::decode(&row.key)?.subkey, &row.value)?;
+fn described(opaque: &Opaque, row: &KeyRow) -> Result<(Bytes, Bytes), DecodeError> {
+    let [name, content] = (opaque.describe)(&SubkeyKey::decode(&row.key)?.subkey, &row.value)?;
     Ok((name.into(), content.into()))
 }
 

@@ -5,13 +5,12 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
-use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_engine::KeyRange;
 use neokv_inspect::key_list::Part;
 use neokv_inspect::show::Size;
 use neokv_inspect::{InspectError, Source, scan};
-use neokv_redis::keyspace::export::{Export, ExportError, RowSource, SourceError};
+use neokv_redis::keyspace::export::{Export, ExportError, OpaqueKey, RowSource, SourceError};
 
 use crate::error::{ErrorKind, MigrateError};
 use crate::status::{Progress, Status};
@@ -26,10 +25,10 @@ pub struct Written {
     pub bytes: u64,
     /// The RDB version, which decides who loads the file.
     pub version: u16,
-    /// Bloom filters, in the file or left out of it.
-    pub filters: u64,
-    /// The names of the first ones.
-    pub filter_names: Vec<Bytes>,
+    /// Keys whose type only NeoKV reads, in the file or left out of it.
+    pub opaque: u64,
+    /// The first ones of those.
+    pub opaque_keys: Vec<OpaqueKey>,
 }
 
 /// Writes a file under a temporary name, and renames it once it is complete and synced.
@@ -70,8 +69,8 @@ pub struct Job<'a> {
     pub keeps_expired: bool,
     /// Whether only this program reads the data, so that any RDB version will do.
     pub is_internal: bool,
-    /// Whether Bloom filters are left out, so that other servers load the file.
-    pub leaves_out_filters: bool,
+    /// Whether types that only NeoKV reads are left out, so that other servers load the file.
+    pub leaves_out_opaque: bool,
 }
 
 impl Job<'_> {
@@ -89,8 +88,8 @@ impl Job<'_> {
         let now_ms = |source: &Source| if self.keeps_expired { 0 } else { source.read_at_ms };
         let mut sink = Metered { sink, status: Status::new(progress), bytes: 0 };
         let mut export = Export::new(&mut sink, self.databases.clone());
-        if self.leaves_out_filters {
-            export.leave_out_filters();
+        if self.leaves_out_opaque {
+            export.leave_out_opaque();
         }
         if self.is_internal {
             export.require_redis_8_8().map_err(|error| self.failed(error))?;
@@ -107,15 +106,15 @@ impl Job<'_> {
         for source in self.libraries {
             export.add_library(source).map_err(|error| self.failed(error))?;
         }
-        let filter_names = export.filter_names().to_vec();
+        let opaque_keys = export.opaque_keys().to_vec();
         let counts = export.finish().map_err(|error| self.failed(error))?;
         Ok(Written {
             keys: counts.keys,
             expired: counts.expired,
             bytes: sink.bytes,
             version: counts.version,
-            filters: counts.filters,
-            filter_names,
+            opaque: counts.opaque,
+            opaque_keys,
         })
     }
 

@@ -153,7 +153,9 @@ pub(crate) fn elements<E: From<Error>>(
     let kind = encoding.kind;
     match encoding.container {
         Container::String => input.string_parts(|part| visit(Element::Bytes(part))),
-        Container::Module if kind == ValueType::Bloom => module::bloom_rows(input, visit),
+        Container::Module if matches!(kind, ValueType::Opaque(_)) => {
+            module::opaque_rows(input, visit)
+        }
         Container::Module => visit(Element::Bytes(&module::json_text(input)?)),
         Container::Plain | Container::TextScores => (0..input.length()?).try_for_each(|_| {
             let name = input.string_in(&mut first)?;

@@ -44,10 +44,11 @@ impl<'a> Dump<'a> {
         payload.first() == Some(&types::MODULE)
     }
 
-    /// Whether an unchecked payload begins like a [Bloom filter](ValueType::Bloom).
-    pub fn is_bloom_filter(payload: &[u8]) -> bool {
-        let Some((&types::MODULE, rest)) = payload.split_first() else { return false };
-        matches!(Input { source: rest, limit: 0 }.length(), Ok(module::BLOOM))
+    /// The type's id, if an unchecked payload begins like an [opaque](ValueType::Opaque) value.
+    pub fn opaque_id(payload: &[u8]) -> Option<u64> {
+        let Some((&types::MODULE, rest)) = payload.split_first() else { return None };
+        let id = Input { source: rest, limit: 0 }.length().ok()?;
+        module::OPAQUE.contains(&id).then_some(id)
     }
 
     fn open_at(payload: &'a [u8], limit: usize, level: u32) -> Result<Dump<'a>, Error> {

@@ -50,7 +50,7 @@ impl Encoder {
             ValueType::Hash if self.has_field_expiry => types::HASH_EXPIRING_EARLY,
             ValueType::Hash => types::HASH,
             ValueType::Stream => types::STREAM_2,
-            ValueType::Json | ValueType::Bloom => types::MODULE,
+            ValueType::Json | ValueType::Opaque(_) => types::MODULE,
         }
     }
 
@@ -60,8 +60,8 @@ impl Encoder {
             put_length(module::JSON | 3, out);
             out.push(module::STRING);
         }
-        if self.kind == ValueType::Bloom {
-            put_length(module::BLOOM, out);
+        if let ValueType::Opaque(id) = self.kind {
+            put_length(id, out);
             out.push(module::UNSIGNED);
         }
         if self.is_for_redis {
@@ -98,7 +98,7 @@ impl Encoder {
                 put_string(field, out);
                 put_string(value, out);
             }
-            (ValueType::Bloom, Element::Field(subkey, value)) => {
+            (ValueType::Opaque(_), Element::Field(subkey, value)) => {
                 for string in [subkey, value] {
                     out.push(module::STRING);
                     put_string(string, out);

@@ -124,8 +124,8 @@ pub fn needs_redis_8_8(words: &[&[u8]]) -> bool {
 pub(crate) mod module {
     /// The id of `ReJSON-RL`, without the version of the encoding.
     pub const JSON: u64 = 0x45e2_5238_df91_2c00;
-    /// The id of `NeoKV-BF-`, in its only version.
-    pub const BLOOM: u64 = 0x35ea_0a57_e045_f800;
+    /// The ids of NeoKV's opaque types, each in its only version: `NeoKV-BF-`.
+    pub const OPAQUE: &[u64] = &[0x35ea_0a57_e045_f800];
     pub const VERSION_MASK: u64 = 0x3ff;
     pub const END: u8 = 0;
     pub const UNSIGNED: u8 = 2;

@@ -19,9 +19,9 @@ pub enum ValueType {
     Stream,
     /// [`Element::Bytes`] with the text of a document, which is not checked. A reader gives one.
     Json,
-    /// [`Element::Field`]s with the rows of a Bloom filter of NeoKV, which are not checked. No
-    /// other server reads this type.
-    Bloom,
+    /// [`Element::Field`]s with the rows of a type that only NeoKV reads, such as its Bloom
+    /// filters. They are not checked. The number is the id of its module type.
+    Opaque(u64),
 }
 
 /// A key of a file, without its value.

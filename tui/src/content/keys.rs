@@ -14,6 +14,7 @@
 use neoctl::output::amount::Size;
 use neokv_encoding::explain::columns::cut;
 use neokv_encoding::metadata::KeyType;
+use neokv_encoding::opaque::Opaque;
 use neokv_inspect::key_dump::KeyState;
 use neokv_inspect::key_list::KeySummary;
 use ratatui::text::{Line, Span};
@@ -168,8 +169,8 @@ fn key(model: &Model, listed: &KeySummary) -> [Span<'static>; 2] {
         (Some(kind), _) if kind.is_blob() => format!("  {}", Size(size)),
         (Some(KeyType::Stream), 1) => "  1 entry".into(),
         (Some(KeyType::Stream), _) => format!("  {size} entries"),
-        (Some(KeyType::Bloom), 1) => "  1 row".into(),
-        (Some(KeyType::Bloom), _) => format!("  {size} rows"),
+        (Some(kind), 1) if Opaque::of(kind).is_some() => "  1 row".into(),
+        (Some(kind), _) if Opaque::of(kind).is_some() => format!("  {size} rows"),
         (_, 1) => "  1 element".into(),
         _ => format!("  {size} elements"),
     });

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use neokv_encoding::bloom::{FILTER_ROW, Filter};
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Deadlines;
 use neokv_encoding::journal::Head;
 use neokv_encoding::key::{self, ExpireKey, ScoreRef, SubkeyFamilyRef, UserKey};
 use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
+use neokv_encoding::opaque::Opaque;
 use neokv_encoding::slot::slot_of;
 use neokv_encoding::slot_stats::SlotStats;
 use neokv_encoding::{DecodeError, chunk, double, side, v1};
@@ -122,13 +122,15 @@ impl Checker<'_> {
     fn collection(&mut self, user: &UserKey, record: &Header) {
         let (source, prefix) = (self.source, user.subkey_prefix(record.version));
         let mut stream = (record.kind == KeyType::Stream).then(Census::default);
-        let mut filter = None;
+        let mut opaque = Opaque::of(record.kind).map(Opaque::row_check);
         let parts =
             scan(source, Family::Subkey, KeyRange::prefix(&prefix), &mut |_| {}, |key, value| {
                 let name = key.get(prefix.len()..).unwrap_or_default();
                 let checked = match &mut stream {
                     Some(census) => census.add(name, value).map_err(Into::into),
-                    None if record.kind == KeyType::Bloom => filter_row(&mut filter, name, value),
+                    None if let Some(rows) = &mut opaque => {
+                        rows.check(name, value).map_err(Into::into)
+                    }
                     None => self.part(user, record, name, value),
                 };
                 if let Err(why) = checked {
@@ -277,18 +279,4 @@ impl Checker<'_> {
             rest(parts, counted.parts + counted.older_strings) + rest(scores, counted.scores);
         counted.stale_expiries = rest(expiries, counted.expiries);
     }
-}
-
-/// Checks a row of a Bloom filter. The first one has its settings, and `filter` keeps them.
-fn filter_row(
-    filter: &mut Option<Filter>,
-    subkey: &[u8],
-    value: &[u8],
-) -> Result<(), Box<dyn std::error::Error>> {
-    if subkey == FILTER_ROW {
-        *filter = Some(Filter::decode(value)?);
-        return Ok(());
-    }
-    let filter = filter.ok_or("the settings of the filter are missing")?;
-    Ok(filter.check_block(subkey, value)?)
 }

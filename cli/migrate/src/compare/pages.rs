@@ -1,5 +1,7 @@
 //! Comparing a large value in pages, so that neither side has to serialise all of it at once.
 
+use neokv_encoding::metadata::KeyType;
+use neokv_encoding::opaque::Opaque;
 use neokv_resp::client::Value;
 
 use super::sides::{Difference, Request, Rules, Side, Sides, bytes, horizon_ms, unsigned};
@@ -38,6 +40,7 @@ impl<S: Sides> Pages<'_, S> {
         };
         let (theirs, ours) = (kind_of(&kinds[0], &expiries[0]), kind_of(&kinds[1], &expiries[1]));
         let is_supported = ["string", "list", "hash", "set", "zset", "stream"].contains(&&*theirs);
+        let opaque = KeyType::from_name(theirs.as_bytes()).and_then(Opaque::of);
         let is_equal = match (theirs.as_str(), ours.as_str()) {
             ("none", "none") => return Ok(None),
             (_, "none") if is_expiring(their_expiry) => return Ok(None),
@@ -53,7 +56,7 @@ impl<S: Sides> Pages<'_, S> {
             ("set", "set") => self.set(),
             ("zset", "zset") => self.sorted_set(),
             ("stream", "stream") => self.stream(),
-            ("MBbloom--", "MBbloom--") => self.bloom_filter(),
+            _ if let Some(opaque) = opaque.filter(|_| theirs == ours) => self.opaque(opaque),
             _ => return Ok(Some(Difference::Type)),
         };
         // A key that expires meanwhile has empty pages, and makes XINFO and XPENDING fail.
@@ -96,11 +99,11 @@ impl<S: Sides> Pages<'_, S> {
         (length / (self.bytes / PAGE_BYTES).max(1)).clamp(1, most)
     }
 
-    /// A filter has no pages. Of one that is too large for a reply, the counts are compared.
-    fn bloom_filter(&mut self) -> Result<bool, S::Error> {
+    /// An opaque value has no pages. Of one that is too large for a reply, the counts are compared.
+    fn opaque(&mut self, opaque: &Opaque) -> Result<bool, S::Error> {
         let mut replies = self.both("DUMP", &[])?;
         if replies.iter().any(Value::is_error) {
-            replies = self.both("BF.INFO", &[])?;
+            replies = self.both(opaque.info_command, &[])?;
         }
         let [theirs, ours] = replies;
         Ok(!theirs.is_error() && theirs == ours)

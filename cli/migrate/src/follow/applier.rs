@@ -19,6 +19,7 @@ use std::ops::Range;
 use std::sync::{Mutex, PoisonError, mpsc};
 
 use bytes::{Bytes, BytesMut};
+use neokv_encoding::opaque::Opaque;
 use neokv_encoding::slot::{SLOTS, slot_of};
 use neokv_inspect::show;
 use neokv_redis::command::declare::Role;
@@ -128,9 +129,9 @@ fn kind(words: &[Bytes], options: &Options) -> Result<Kind, &'static str> {
     };
     Ok(match command.handler {
         _ if command.check_arity(words).is_err() => return refuse("wrong number of arguments"),
-        // The filter itself cannot be imported. With only later items, it would deny the others.
-        Handler::Write(_) if command.group_name() == "bf" => {
-            return refuse("the Bloom filters of other servers cannot be imported");
+        // The value itself cannot be imported, and one of only the later writes would be wrong.
+        Handler::Write(_) if Opaque::of_command(command.name.as_bytes()).is_some() => {
+            return refuse("values of this type cannot be imported from other servers");
         }
         Handler::Write(_) if !command.is_import() => Kind::Write(command),
         Handler::WriteAlone(_) => Kind::Flush { is_all: command.is(Role::AllDatabases) },

@@ -6,8 +6,8 @@
 use std::io::{self, BufWriter, Read as _, Seek as _, Write as _};
 
 use bytes::{Bytes, BytesMut};
-use neokv_encoding::bloom::BLOCK_BYTES;
 use neokv_encoding::journal::Position;
+use neokv_encoding::opaque::Opaque;
 use neokv_rdb::{DumpBuilder, Element, Id, KeyHead, StreamInfo, ValueType};
 use neokv_resp::client::Decoder;
 use neokv_resp::format_double;
@@ -59,7 +59,7 @@ impl<'t, 'a> Copier<'t, 'a> {
             ValueType::Zset => self.collection("zadd", elements),
             ValueType::Hash => self.collection("hset", elements),
             ValueType::Stream => self.stream(elements),
-            ValueType::Bloom => self.bloom_filter(elements),
+            ValueType::Opaque(id) => self.opaque(id, elements),
             kind => self.blob(kind, elements),
         }?;
         key.expire_ms.map_or(Ok(()), |ms| self.push("pexpireat", [text(ms)]))
@@ -121,11 +121,12 @@ impl<'t, 'a> Copier<'t, 'a> {
         if words.is_empty() { Ok(()) } else { self.push(name, words) }
     }
 
-    /// The items of a filter are not known, so its rows are restored in pieces.
-    fn bloom_filter(&mut self, elements: &mut Elements) -> Result<()> {
-        let mut piece = DumpBuilder::of(ValueType::Bloom);
+    /// An opaque value has no elements to add, so its rows are restored in pieces.
+    fn opaque(&mut self, id: u64, elements: &mut Elements) -> Result<()> {
+        let opaque = Opaque::of_module(id).expect("this program has written the value");
+        let mut piece = DumpBuilder::of(ValueType::Opaque(id));
         // NeoKV stores the key's name with each row.
-        let most_rows = COMMAND_BYTES.div_ceil(BLOCK_BYTES + self.key.1.len()) as u64;
+        let most_rows = COMMAND_BYTES.div_ceil(opaque.max_row_bytes + self.key.1.len()) as u64;
         elements.elements(|row| -> Result<()> {
             if piece.size() >= most_rows {
                 self.restore(&mut piece)?;

@@ -104,7 +104,7 @@ pub(super) fn each_key(
             libraries: &[],
             keeps_expired: true,
             is_internal: true,
-            leaves_out_filters: false,
+            leaves_out_opaque: false,
         };
         std::thread::scope(|threads| {
             let writer = threads.spawn(move || job.write(&mut output, &mut Vec::new()));

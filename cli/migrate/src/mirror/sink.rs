@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use neokv_encoding::journal::{Id, Position};
+use neokv_encoding::opaque::Opaque;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_inspect::show;
 use neokv_rdb::Dump;
@@ -54,11 +55,13 @@ impl Write {
         self.words.iter().map(|word| WORD_BYTES + word.len()).sum()
     }
 
-    /// Whether it writes a Bloom filter. Redis may have the command, but hashes items differently.
-    fn is_of_bloom_filter(&self) -> bool {
+    /// The opaque type that it writes. Redis may have the command, but stores other rows.
+    fn opaque_type(&self) -> Option<&'static Opaque> {
         match &self.words[..] {
-            [name, _, _, payload, ..] if name == "restore" => Dump::is_bloom_filter(payload),
-            words => words.first().is_some_and(|name| name.starts_with(b"bf.")),
+            [name, _, _, payload, ..] if name == "restore" => {
+                Opaque::of_module(Dump::opaque_id(payload)?)
+            }
+            words => Opaque::of_command(words.first()?),
         }
     }
 
@@ -140,13 +143,14 @@ impl<'a> Target<'a> {
     pub(super) fn apply(&mut self, writes: &[Write], goal: Record, idle: Idle) -> Result<()> {
         writes.iter().try_for_each(|write| self.nodes.expect_database(write.database))?;
         if !self.nodes.is_neokv
-            && let Some(write) = writes.iter().find(|write| write.is_of_bloom_filter())
+            && let Some((write, opaque)) =
+                writes.iter().find_map(|it| Some((it, it.opaque_type()?)))
         {
             let key = show::quoted(&write.key);
-            let why = format!("key {key} of database {} is a Bloom filter", write.database);
-            let hint = "delete the filters from the source and add --full-copy; afterwards, add \
+            let why = format!("key {key} of database {} is a {}", write.database, opaque.title);
+            let hint = "delete such keys from the source and add --full-copy; afterwards, add \
                         their items to the target";
-            let what = "only NeoKV can take the Bloom filters of NeoKV";
+            let what = "only NeoKV can take a key of this type";
             return Err(failed(what, &self.nodes.place, why, hint).into());
         }
         self.sink.apply(&mut self.nodes, writes, goal, idle)

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use neokv_encoding::opaque::Opaque;
 use neokv_redis::command::table;
 use neokv_resp::client::Value;
 
@@ -121,7 +122,7 @@ impl<'a> Source<'a> {
         unit: Option<&str>,
     ) -> Result<Vec<MigrateError>, MigrateError> {
         let (mut missing, mut multi_key) = (Vec::new(), Vec::new());
-        let mut of_filters = Vec::new();
+        let mut of_opaque_types = Vec::new();
         for described in self.used_commands()? {
             let Value::Array(fields) = described else { continue };
             let [name, _, Value::Array(flags), first, last, ..] = &fields[..] else { continue };
@@ -133,8 +134,8 @@ impl<'a> Source<'a> {
             }
             if table::lookup(name.as_bytes()).is_none() {
                 missing.extend((has("write") || has("readonly")).then_some(name));
-            } else if name.starts_with("BF.") {
-                of_filters.push(name);
+            } else if Opaque::of_command(name.as_bytes()).is_some() {
+                of_opaque_types.push(name);
             } else if name == "EXEC" || ((first != last || has("movablekeys")) && name != "EXISTS")
             {
                 // EXISTS is left out because these checks run it themselves.
@@ -147,10 +148,10 @@ impl<'a> Source<'a> {
             let hint = "check that the application does not need them";
             warnings.push(self.finding(what, missing.join(", "), hint));
         }
-        if !of_filters.is_empty() {
-            let what = "the source has used Bloom filters, which cannot be imported";
+        if !of_opaque_types.is_empty() {
+            let what = "the source has run commands whose keys cannot be imported";
             let hint = "import with --skip-unsupported, and add their items to the target";
-            warnings.push(self.finding(what, of_filters.join(", "), hint));
+            warnings.push(self.finding(what, of_opaque_types.join(", "), hint));
         }
         let is_cluster = self.info.field("cluster_enabled") == Some("1");
         if let Some(unit) = unit.filter(|_| !is_cluster && !multi_key.is_empty()) {

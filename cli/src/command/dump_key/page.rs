@@ -5,11 +5,12 @@ use neokv_encoding::double;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{SubkeyKey, list_position};
 use neokv_encoding::metadata::{Element, KeyType, LIST_MIDDLE, Packed};
+use neokv_encoding::opaque::Opaque;
 use neokv_encoding::rank::{Node, Root};
 use neokv_encoding::search::{IndexId, Kind, decode_strings};
 use neokv_encoding::slot::hash_tag;
 use neokv_encoding::spanning::{self, RowKey};
-use neokv_encoding::{bloom, field_expiry, side, stream};
+use neokv_encoding::{field_expiry, side, stream};
 use neokv_inspect::key::Key;
 use neokv_inspect::key_dump::{KeyRow, KeyRows, KeyState, Role, RowGroup};
 
@@ -70,8 +71,8 @@ fn summary(dump: &KeyRows) -> String {
     let size = match dump.size {
         None => String::new(),
         Some(size) if kind.is_blob() => format!(" of {size} bytes in chunks"),
-        Some(1) if kind == KeyType::Bloom => " in 1 row".into(),
-        Some(size) if kind == KeyType::Bloom => format!(" in {size} rows"),
+        Some(1) if Opaque::of(kind).is_some() => " in 1 row".into(),
+        Some(size) if Opaque::of(kind).is_some() => format!(" in {size} rows"),
         Some(1) => " with 1 element".into(),
         Some(size) => format!(" with {size} elements"),
     };
@@ -186,7 +187,7 @@ fn meaning(group: &RowGroup, dump: &KeyRows) -> &'static str {
             Some(KeyType::Set) => "members",
             Some(KeyType::Zset) => "members and their scores, used by ZSCORE",
             Some(KeyType::Stream) => "entries, groups, consumers, pending entries and state",
-            Some(KeyType::Bloom) => "settings and blocks of bits; missing blocks read as zeros",
+            Some(kind) if let Some(opaque) = Opaque::of(kind) => opaque.rows,
             Some(KeyType::String) if dump.version.is_some() => {
                 "string chunks; missing chunks read as zeros"
             }
@@ -220,7 +221,8 @@ pub(super) fn list(group: &RowGroup, dump: &KeyRows) -> Table {
         (Family::Subkey, Some(KeyType::List)) => vec!["position", "element"],
         (Family::Subkey, Some(KeyType::Set)) => vec!["member"],
         (Family::Subkey, Some(KeyType::Zset)) => vec!["member", "score"],
-        (Family::Subkey, Some(KeyType::Stream | KeyType::Bloom)) => vec!["row", "value"],
+        (Family::Subkey, Some(KeyType::Stream)) => vec!["row", "value"],
+        (Family::Subkey, Some(kind)) if Opaque::of(kind).is_some() => vec!["row", "value"],
         (Family::Subkey, Some(_)) if dump.version.is_some() => {
             vec![">chunk", "bytes"]
         }
@@ -286,8 +288,8 @@ fn cells(row: &KeyRow, columns: usize) -> Vec<String> {
             vec![score.version.to_string(), neokv_resp::format_double(score.score), member]
         }
         Ok(Key::Subkey(SubkeyKey { subkey, .. }))
-            if row.part_of == Some(KeyType::Bloom)
-                && let Ok(words) = bloom::describe(&subkey, &row.value) =>
+            if let Some(opaque) = row.part_of.and_then(Opaque::of)
+                && let Ok(words) = (opaque.describe)(&subkey, &row.value) =>
         {
             words.into()
         }

@@ -40,8 +40,8 @@ struct Exported {
     libraries: Number,
     /// The names of the search indexes, which an RDB file of NeoKV does not hold.
     indexes_left_out: Vec<String>,
-    /// How many Bloom filters `--skip-unsupported` has left out.
-    filters_left_out: Number,
+    /// How many keys `--skip-unsupported` has left out.
+    unsupported: Number,
     bytes: Number,
     /// The ID after which the change feed has exactly what the file lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -84,7 +84,7 @@ pub(super) fn run(
             libraries: &libraries,
             keeps_expired,
             is_internal: false,
-            leaves_out_filters: options.skip_unsupported,
+            leaves_out_opaque: options.skip_unsupported,
         };
         let progress = &mut Stderr::new(environment.stderr, environment.stderr_is_terminal);
         if args.guard.dry_run {
@@ -96,7 +96,7 @@ pub(super) fn run(
         }
     })?;
     let indexes_left_out = name_indexes(&catalog, namespace, environment);
-    name_filters(&written, options.skip_unsupported, environment);
+    name_opaque_keys(&written, options.skip_unsupported, environment);
     let exported = Exported {
         file: file.display().to_string(),
         namespace,
@@ -105,7 +105,7 @@ pub(super) fn run(
         expired: Number(written.expired),
         libraries: Number(libraries.len() as u64),
         indexes_left_out,
-        filters_left_out: Number(if options.skip_unsupported { written.filters } else { 0 }),
+        unsupported: Number(if options.skip_unsupported { written.opaque } else { 0 }),
         bytes: Number(written.bytes),
         feed_id: feed_id.map(|id| id.to_string()),
         version: written.version,
@@ -138,21 +138,23 @@ fn name_indexes(
     names
 }
 
-/// Notes the Bloom filters, which no other server can load.
-fn name_filters(written: &Written, is_left_out: bool, environment: &mut Environment<'_>) {
-    if written.filters == 0 {
+/// Notes the keys that no other server can load.
+fn name_opaque_keys(written: &Written, is_left_out: bool, environment: &mut Environment<'_>) {
+    if written.opaque == 0 {
         return;
     }
-    let mut names = Vec::from_iter(written.filter_names.iter().map(|name| escape::quoted(name)));
-    let unnamed = written.filters - names.len() as u64;
+    let named = written.opaque_keys.iter();
+    let mut names =
+        Vec::from_iter(named.map(|key| format!("{} {}", key.title, escape::quoted(&key.name))));
+    let unnamed = written.opaque - names.len() as u64;
     names.extend((unnamed > 0).then(|| format!("and {unnamed} more")));
     let names = names.join(", ");
     environment.note(&if is_left_out {
-        format!("left out these Bloom filters: {names}")
+        format!("left out these keys: {names}")
     } else {
         format!(
             "only NeoKV loads this file; for Redis or Valkey, add --skip-unsupported to leave out \
-             these Bloom filters: {names}"
+             these keys: {names}"
         )
     });
 }
@@ -225,10 +227,10 @@ impl Answer for Exported {
             let count = self.indexes_left_out.len().to_string();
             facts.push(("indexes", count, "left out, and listed on stderr"));
         }
-        if self.filters_left_out.0 > 0 {
+        if self.unsupported.0 > 0 {
             facts.push((
-                "filters",
-                self.filters_left_out.to_string(),
+                "unsupported",
+                self.unsupported.to_string(),
                 "left out, and listed on stderr",
             ));
         }

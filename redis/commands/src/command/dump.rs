@@ -57,7 +57,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
 };
 
 fn may_be_json(payload: &[u8]) -> bool {
-    Dump::is_module_value(payload) && !Dump::is_bloom_filter(payload)
+    Dump::is_module_value(payload) && Dump::opaque_id(payload).is_none()
 }
 
 fn dump(view: &View<'_>, args: &Args) -> CommandResult {

@@ -22,6 +22,7 @@ use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Deadlines;
 use neokv_encoding::key::{self, SubkeyFamilyRef, UserKey, prefix_end};
 use neokv_encoding::metadata::{Header, KeyRecord, KeyType, Packed};
+use neokv_encoding::opaque::Opaque;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::{DecodeError, v1};
 use neokv_engine::{Direction, KeyRange, Read, Snapshot};
@@ -37,8 +38,17 @@ const RECORD_BYTES: usize = 256;
 /// Unwanted rows are read past up to this many bytes; then a new scan starts after them.
 const SKIP_BYTES: usize = 256 << 10;
 
-/// How many Bloom filters are named.
-const NAMED_FILTERS: usize = 100;
+/// How many keys of opaque types are named.
+const NAMED_OPAQUE_KEYS: usize = 100;
+
+/// A key whose [type](Opaque) only NeoKV reads.
+#[derive(Clone, Debug)]
+pub struct OpaqueKey {
+    /// Its name.
+    pub name: Bytes,
+    /// The name of its type in a sentence.
+    pub title: &'static str,
+}
 
 /// Why a [`RowSource`] cannot be read.
 pub type SourceError = Box<dyn std::error::Error + Send + Sync>;
@@ -95,8 +105,8 @@ pub struct Exported {
     pub expired: u64,
     /// The RDB version of the file.
     pub version: u16,
-    /// Bloom filters, in the file or left out of it. [`Export::filter_names`] has the first ones.
-    pub filters: u64,
+    /// Keys of opaque types, in the file or left out. [`Export::opaque_keys`] has the first ones.
+    pub opaque: u64,
 }
 
 /// An RDB file that is being written.
@@ -105,8 +115,8 @@ pub struct Export<W> {
     databases: BTreeMap<u32, u8>,
     counts: Exported,
     is_surveyed: bool,
-    leaves_out_filters: bool,
-    filter_names: Vec<Bytes>,
+    leaves_out_opaque: bool,
+    opaque_keys: Vec<OpaqueKey>,
 }
 
 /// The slots of one source.
@@ -160,19 +170,19 @@ impl<W: Write> Export<W> {
             databases,
             counts: Exported::default(),
             is_surveyed: false,
-            leaves_out_filters: false,
-            filter_names: Vec::new(),
+            leaves_out_opaque: false,
+            opaque_keys: Vec::new(),
         }
     }
 
-    /// Writes no Bloom filter. Only NeoKV loads a file that has one.
-    pub fn leave_out_filters(&mut self) {
-        self.leaves_out_filters = true;
+    /// Writes no key of an [opaque type](Opaque). Only NeoKV loads a file that has one.
+    pub fn leave_out_opaque(&mut self) {
+        self.leaves_out_opaque = true;
     }
 
-    /// The names of the first 100 Bloom filters that were met.
-    pub fn filter_names(&self) -> &[Bytes] {
-        &self.filter_names
+    /// The first 100 keys of opaque types that were met.
+    pub fn opaque_keys(&self) -> &[OpaqueKey] {
+        &self.opaque_keys
     }
 
     /// Gives the file a version that can hold the keys of these slots. [`Export::add`] does this
@@ -405,12 +415,12 @@ impl<W: Write> Export<W> {
             return None;
         }
         let database = u64::from(*self.databases.get(&user.namespace)?);
-        if kind == KeyType::Bloom {
-            self.counts.filters += 1;
-            if self.filter_names.len() < NAMED_FILTERS {
-                self.filter_names.push(user.key.clone());
+        if let Some(opaque) = Opaque::of(kind) {
+            self.counts.opaque += 1;
+            if self.opaque_keys.len() < NAMED_OPAQUE_KEYS {
+                self.opaque_keys.push(OpaqueKey { name: user.key.clone(), title: opaque.title });
             }
-            if self.leaves_out_filters {
+            if self.leaves_out_opaque {
                 return None;
             }
         }

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use neokv_encoding::level;
 use neokv_encoding::metadata::KeyType;
+use neokv_encoding::opaque::Opaque;
 use neokv_rdb::{Dump, Element};
 
 use super::{OpenKey, Tx};
@@ -49,8 +50,8 @@ impl Tx<'_> {
         if self.level() < level::CORRECTIONS {
             return Ok(Dump::parse_at_level_4(payload, limit)?);
         }
-        let reads_module = if Dump::is_bloom_filter(payload) {
-            self.level() >= level::BLOOM
+        let reads_module = if let Some(id) = Dump::opaque_id(payload) {
+            Opaque::of_module(id).is_some_and(|opaque| self.level() >= opaque.level)
         } else {
             // Only the leader parses JSON.
             self.level() >= level::JSON && self.replacement.is_some()

@@ -4,15 +4,16 @@
 //! `load` and `effects` run in apply, so changing what they write needs a format level.
 
 mod blob;
-mod bloom;
 mod list;
 mod members;
+mod opaque;
 mod stream;
 
 use bytes::Bytes;
 use neokv_encoding::double;
 use neokv_encoding::journal::EffectWriter;
 use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
+use neokv_encoding::opaque::Opaque;
 use neokv_rdb::{Element, ValueType};
 
 use super::elements::{RowDecoder, Rows};
@@ -104,18 +105,23 @@ static TYPES: [TypeOps; KeyType::ALL.len()] = [
         effects: blob::json_effects,
         needs_old: |_| Ok(false),
     },
-    TypeOps {
-        kind: KeyType::Bloom,
-        rdb_type: ValueType::Bloom,
-        dump: Rows::Elements(|subkey, value| Ok(Element::Field(subkey, value))),
-        load: bloom::load,
-        encoding: |_, _, _| Ok("raw"),
-        effects: bloom::effects,
-        needs_old: |_| Ok(false),
-    },
+    TypeOps::opaque(&Opaque::BLOOM),
 ];
 
 impl TypeOps {
+    /// The row of a type that leaves and enters the store as its rows.
+    const fn opaque(declared: &Opaque) -> TypeOps {
+        TypeOps {
+            kind: declared.kind,
+            rdb_type: ValueType::Opaque(declared.module_id),
+            dump: Rows::Elements(|subkey, value| Ok(Element::Field(subkey, value))),
+            load: opaque::load,
+            encoding: |_, _, _| Ok("raw"),
+            effects: opaque::effects,
+            needs_old: |_| Ok(false),
+        }
+    }
+
     /// The row of a stored type.
     #[inline]
     pub(crate) fn of(kind: KeyType) -> &'static TypeOps {
@@ -136,6 +142,8 @@ impl TypeOps {
 
 #[cfg(test)]
 mod tests {
+    use neokv_rdb::{Dump, DumpBuilder};
+
     use super::*;
 
     #[test]
@@ -143,5 +151,21 @@ mod tests {
         for kind in KeyType::ALL {
             assert_eq!(TypeOps::of_payload(TypeOps::of(*kind).rdb_type).unwrap().kind, *kind);
         }
+    }
+
+    #[test]
+    fn the_codec_knows_the_opaque_types_and_no_others() {
+        let payload = |id| {
+            let mut builder = DumpBuilder::of(ValueType::Opaque(id));
+            builder.push(Element::Field(b"", b"settings")).unwrap();
+            builder.finish().unwrap()
+        };
+        for opaque in Opaque::ALL {
+            assert_eq!(Dump::opaque_id(&payload(opaque.module_id)), Some(opaque.module_id));
+        }
+        // Another letter in the name, as a later release may have.
+        let unknown = payload(Opaque::BLOOM.module_id + (1 << 22));
+        let refusal = Dump::open(&unknown, usize::MAX).err().unwrap().to_string();
+        assert!(refusal.contains("NeoKV-CF-"), "{refusal}");
     }
 }

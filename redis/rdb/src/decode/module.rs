@@ -1,9 +1,9 @@
-//! The values of module types that have elements: JSON documents, and NeoKV's Bloom filters.
+//! The values of module types that have elements: JSON documents, and NeoKV's opaque types.
 //!
 //! Version 3 of `ReJSON-RL` is one string of text. Version 2 has the names of a search index after
 //! that. Versions 0 and 4 are binary, and are not read.
 //!
-//! `NeoKV-BF-` is a number of rows, and then two strings for each: its subkey and its value.
+//! An opaque value is a number of rows, and then two strings for each: its subkey and its value.
 
 use std::io::BufRead;
 
@@ -21,7 +21,7 @@ pub(super) fn begin(
     let id = input.length()?;
     let name = match (id & !module::VERSION_MASK, id & module::VERSION_MASK) {
         (module::JSON, 2 | 3) => return Ok(Ok(ValueType::Json)),
-        (module::BLOOM, 0) => return Ok(Ok(ValueType::Bloom)),
+        _ if module::OPAQUE.contains(&id) => return Ok(Ok(ValueType::Opaque(id))),
         (module::JSON, version) => format!("{} in encoding version {version}", module_name(id)),
         _ => module_name(id),
     };
@@ -36,13 +36,13 @@ pub(super) fn json_text(input: &mut Input<impl BufRead>) -> Result<Vec<u8>, Erro
     module_fields(input).map(|()| text)
 }
 
-pub(super) fn bloom_rows<E: From<Error>>(
+pub(super) fn opaque_rows<E: From<Error>>(
     input: &mut Input<impl BufRead>,
     visit: Visit<'_, E>,
 ) -> Result<(), E> {
     let expect = |found: u8, wanted: u8| match found == wanted {
         true => Ok(()),
-        false => Err(Error::Corrupt("a Bloom filter is malformed")),
+        false => Err(Error::Corrupt("the rows of a value of NeoKV are malformed")),
     };
     expect(input.byte()?, module::UNSIGNED)?;
     for _ in 0..input.length()? {

@@ -39,7 +39,7 @@ fn generate(seed: u64, kind: ValueType, size: u64, visit: &mut dyn FnMut(Element
             ValueType::String => Element::Bytes(words[0]),
             ValueType::List | ValueType::Set => Element::Member(words[0]),
             ValueType::Zset => Element::Scored(words[0], random.f64() - 0.5),
-            ValueType::Hash | ValueType::Bloom => Element::Field(words[0], words[1]),
+            ValueType::Hash | ValueType::Opaque(_) => Element::Field(words[0], words[1]),
             ValueType::Json => unreachable!("its tests are in json.rs"),
             ValueType::Stream => Element::Entry(id, &words[..random.choice([2, 4]).unwrap()]),
         });

@@ -134,10 +134,11 @@ impl Contents {
         export.survey(self.frozen.snapshot(), SlotRange::ALL, self.now_ms)?;
         self.libraries.iter().try_for_each(|source| export.add_library(source))?;
         export.add(self.frozen.snapshot(), SlotRange::ALL, self.now_ms)?;
-        if let Some(name) = export.filter_names().first() {
+        if let Some(key) = export.opaque_keys().first() {
             tracing::warn!(
-                first = %name.escape_ascii(),
-                "the RDB file has Bloom filters, so only NeoKV loads it; \
+                first = %key.name.escape_ascii(),
+                kind = key.title,
+                "the RDB file has keys of a type that only NeoKV loads; \
                  neoctl export --skip-unsupported leaves them out"
             );
         }

@@ -49,7 +49,7 @@ fn a_file_without_the_filters_names_them_and_loads_into_redis() {
     let state_of_export = state_of_file(|file| {
         let (answer, notes) = succeed(&source, &["export", file, "--skip-unsupported"]);
         assert_eq!(answer["keys"], 1);
-        assert_eq!(answer["filters_left_out"], 2);
+        assert_eq!(answer["unsupported"], 2);
         assert!(notes.contains("\"small\"") && notes.contains("\"large\""), "{notes}");
     });
     assert_eq!(state_of_export, state(&redis_with(&[], &[&["SET text 1"]])));
@@ -84,7 +84,10 @@ fn an_import_does_not_rebuild_a_part_of_another_server_s_filter() {
     let dir = append_only_file(None, &["SET text 1", "BF.ADD seen a"]);
     let target = neokv(&[]);
     let said = fail(&target, &["import", &file_in(&dir), "-w"], 3);
-    assert!(said.contains("Bloom filters of other servers") && said.contains("seen"), "{said}");
+    assert!(
+        said.contains("cannot be imported from other servers") && said.contains("seen"),
+        "{said}"
+    );
     let words = ["import", &file_in(&dir), "-w", "--replace", "--skip-unsupported"];
     let (_, notes) = succeed(&target, &words);
     assert!(notes.contains("seen"), "{notes}");

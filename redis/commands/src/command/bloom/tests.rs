@@ -3,9 +3,12 @@
 use bytes::Bytes;
 use neokv_encoding::bloom::{Block, FILTER_ROW, Filter};
 use neokv_encoding::family::Family;
+use neokv_encoding::opaque::Opaque;
 use neokv_rdb::{DumpBuilder, Element, ValueType};
 use neokv_resp::Reply;
 
+use crate::command::table;
+use crate::machine::LogCommand;
 use crate::testing::{Bench, show, words};
 
 const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
@@ -112,7 +115,7 @@ fn restore(bench: &mut Bench, key: &str, payload: Vec<u8>) -> String {
 }
 
 fn payload(rows: &[(&[u8], &[u8])]) -> Vec<u8> {
-    let mut builder = DumpBuilder::of(ValueType::Bloom);
+    let mut builder = DumpBuilder::of(ValueType::Opaque(Opaque::BLOOM.module_id));
     rows.iter().for_each(|(subkey, value)| builder.push(Element::Field(subkey, value)).unwrap());
     builder.finish().unwrap()
 }
@@ -150,4 +153,17 @@ fn a_payload_whose_rows_make_no_filter_is_refused() {
         assert_eq!(restore(&mut bench, "f", payload(rows)), "ERR Bad data format");
     }
     assert_eq!(restore(&mut bench, "f", payload(&[settings, block])), "OK");
+}
+
+#[test]
+fn apply_stops_if_a_later_piece_meets_damaged_settings() {
+    let mut bench = Bench::new();
+    bench.run("BF.RESERVE f 0.01 100");
+    let (settings_row, _) = bench.rows(Family::Subkey).pop_first().unwrap();
+    bench.put(Family::Subkey, &settings_row, b"damaged".to_vec());
+    let mut args = words("RESTORE f 0");
+    args.push(payload(&[(&[0; 9], Block::EMPTY.as_bytes())]).into());
+    args.extend(words("APPEND 1"));
+    let Ok((_, command)) = table::find(&args) else { panic!("no RESTORE") };
+    assert!(bench.apply(vec![LogCommand::Client { namespace: 0, command, args }]).is_err());
 }
