@@ -11,6 +11,9 @@ use crate::layout::Result;
 use crate::metadata::KeyType;
 use crate::{bloom, level};
 
+/// Checks a row after the first one.
+type CheckRow = fn(settings: &[u8], subkey: &[u8], value: &[u8]) -> Result<()>;
+
 /// What differs between opaque types, apart from their commands.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -34,8 +37,7 @@ pub struct Opaque {
     /// A row in words, from its subkey and value: its name, and its content.
     pub describe: fn(&[u8], &[u8]) -> Result<[String; 2]>,
     check_settings: fn(&[u8]) -> Result<()>,
-    /// Checks a later row. The arguments are the settings, the subkey and the value.
-    check_row: fn(&[u8], &[u8], &[u8]) -> Result<()>,
+    check_row: CheckRow,
 }
 
 impl Opaque {
