@@ -1,5 +1,9 @@
 //! Asks several servers at once, so that those that hang cost one timeout together.
 
+mod calls;
+
+pub use self::calls::Calls;
+
 /// Does `work` for each item on a thread of its own. Returns the results in the items' order.
 pub fn each<I: Send, T: Send>(
     items: impl IntoIterator<Item = I>,

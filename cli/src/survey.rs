@@ -8,8 +8,6 @@
 //! A [`Surveyor`] keeps its sessions and the events that it has heard. So the next survey costs
 //! each store one call that reads no row, and what a store has said outlives it.
 
-mod calls;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -21,9 +19,8 @@ use neokv_inspect::{Source, raft};
 use neokv_meta::api::DescribeReply;
 use neokv_meta::decide::regions::{is_merged, owners};
 
-use self::calls::Calls;
 use crate::cluster::Cluster;
-use crate::concurrent::each;
+use crate::concurrent::Calls;
 use crate::error::CliError;
 use crate::model::ClusterModel;
 use crate::output::header::Header;
@@ -201,7 +198,7 @@ pub struct Surveyor {
 
 /// A session with a store, and how far its events have been read.
 struct Watched {
-    session: Session,
+    session: Arc<Session>,
     last_event: u64,
     /// The parent of each Region that a split has created, until the child's first event.
     parents: BTreeMap<u64, u64>,
@@ -235,7 +232,7 @@ impl Surveyor {
             target: target.clone(),
             cluster,
             sessions: BTreeMap::new(),
-            calls: Calls::new(),
+            calls: Calls::default(),
             timelines: BTreeMap::new(),
             leaders: BTreeMap::new(),
             dead: None,
@@ -313,8 +310,19 @@ impl Surveyor {
     }
 
     /// Asks the stores that have answered the last survey, all at once, in the same sessions.
-    pub(crate) fn ask_again<T: Send>(&self, ask: impl Fn(&Session) -> Option<T> + Sync) -> Vec<T> {
-        each(self.sessions.values(), |it| ask(&it.session)).into_iter().flatten().collect()
+    pub(crate) fn ask_again<T: Send + 'static>(
+        &self,
+        calls: &mut Calls<T>,
+        ask: fn(&Session) -> Option<T>,
+    ) -> Vec<T> {
+        // A store of a cluster may have begun to hang since the survey.
+        calls.is_live = self.calls.is_live && self.cluster.is_some();
+        let _old = calls.take_late();
+        for (store, watched) in &self.sessions {
+            let session = Arc::clone(&watched.session);
+            calls.start(store.unwrap_or_default(), move || ask(&session));
+        }
+        calls.wait().into_iter().map(|(_, answer)| answer).collect()
     }
 
     /// Whether a survey is of files only because their running server did not answer.
@@ -362,7 +370,8 @@ fn hear(watched: Option<Watched>, target: &Target) -> Result<Option<Heard>, CliE
         events.iter_mut().for_each(|event| watched.note(event));
         Ok((watched, status, events))
     };
-    let begin = |session| Watched { session, last_event: 0, parents: BTreeMap::new() };
+    let begin =
+        |session| Watched { session: Arc::new(session), last_event: 0, parents: BTreeMap::new() };
     match watched.map(ask) {
         Some(Ok(heard)) => Ok(Some(heard)),
         _ => target.session(About::Store)?.map(begin).map(ask).transpose(),

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use neoctl::CliError;
 use neoctl::cluster::Cluster;
-use neoctl::concurrent::each;
+use neoctl::concurrent::Calls;
 use neoctl::health::Signs;
 use neoctl::survey::{SourceKind, Survey, Surveyor};
 use neoctl::target::{About, Target};
@@ -47,6 +47,7 @@ pub struct Poller {
     surveyor: Surveyor,
     cluster: Option<Cluster>,
     sessions: BTreeMap<u64, Connected>,
+    calls: Calls<(Connected, Option<Metrics>)>,
     /// The usage of a directory without a server, and the survey that it belongs to.
     files: Option<(Survey, Option<Usage>)>,
 }
@@ -72,6 +73,7 @@ impl Poller {
             surveyor: Surveyor::new(target)?,
             cluster: target.asks_cluster()?.then(open).transpose()?,
             sessions: BTreeMap::new(),
+            calls: Calls::default(),
             files: None,
         })
     }
@@ -79,6 +81,8 @@ impl Poller {
     /// Stops waiting for stores that hang; see [`Surveyor::keep_live`].
     pub fn keep_live(&mut self) {
         self.surveyor.keep_live();
+        // A store may begin to hang between the survey and its measurements.
+        self.calls.is_live = self.cluster.is_some();
     }
 
     /// Queries every server.
@@ -113,17 +117,22 @@ impl Poller {
     fn of_servers(&mut self, survey: &Survey) -> BTreeMap<u64, Metrics> {
         self.files = None;
         let mut sessions = std::mem::take(&mut self.sessions);
-        let is_cluster = self.cluster.is_some();
-        let stores = survey.answering().map(|store| (store, sessions.remove(&store)));
-        let answers = each(stores, |(store, connected)| {
-            let target = self.target.on_store(is_cluster.then_some(store));
-            Some((store, measure(connected, &target, survey.at_ms)?))
-        });
-        let metrics = answers.into_iter().flatten().filter_map(|(store, (connected, metrics))| {
+        for (store, (connected, _old)) in self.calls.take_late() {
+            // Counting its keys may be what was late, so that is asked for again.
+            sessions.insert(store, Connected { usage_due_ms: 0, ..connected });
+        }
+        for store in survey.answering() {
+            let connected = sessions.remove(&store);
+            let target = self.target.on_store(self.cluster.is_some().then_some(store));
+            let now_ms = survey.at_ms;
+            self.calls.start(store, move || measure(connected, &target, now_ms));
+        }
+        let mut measured = BTreeMap::new();
+        for (store, (connected, metrics)) in self.calls.wait() {
             self.sessions.insert(store, connected);
-            Some((store, metrics?))
-        });
-        metrics.collect()
+            measured.extend(metrics.map(|metrics| (store, metrics)));
+        }
+        measured
     }
 
     /// The directory is opened again only when its Regions' logs have changed.

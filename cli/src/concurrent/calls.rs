@@ -15,17 +15,17 @@ const SLOWDOWN: u32 = 4;
 type Outcome<T> = Option<(T, Duration)>;
 
 /// The calls in progress, at most one for each store.
-pub(super) struct Calls<T> {
+pub struct Calls<T> {
     /// Whether [`Calls::wait`] leaves late calls running.
-    pub(super) is_live: bool,
+    pub is_live: bool,
     started: BTreeMap<u64, Receiver<Outcome<T>>>,
     late: BTreeMap<u64, Receiver<Outcome<T>>>,
     /// How long the last call to each store took; zero if it has failed.
     durations: BTreeMap<u64, Duration>,
 }
 
-impl<T: Send + 'static> Calls<T> {
-    pub(super) fn new() -> Calls<T> {
+impl<T> Default for Calls<T> {
+    fn default() -> Calls<T> {
         Calls {
             is_live: false,
             started: BTreeMap::new(),
@@ -33,9 +33,11 @@ impl<T: Send + 'static> Calls<T> {
             durations: BTreeMap::new(),
         }
     }
+}
 
+impl<T: Send + 'static> Calls<T> {
     /// Starts a call on a thread of its own, unless the store's last one is still running.
-    pub(super) fn start(&mut self, store: u64, call: impl FnOnce() -> Option<T> + Send + 'static) {
+    pub fn start(&mut self, store: u64, call: impl FnOnce() -> Option<T> + Send + 'static) {
         if self.late.contains_key(&store) {
             return;
         }
@@ -46,7 +48,7 @@ impl<T: Send + 'static> Calls<T> {
     }
 
     /// Waits for the calls that were just started, and returns the answers by store.
-    pub(super) fn wait(&mut self) -> Vec<(u64, T)> {
+    pub fn wait(&mut self) -> Vec<(u64, T)> {
         let began = Instant::now();
         let mut answers = Vec::new();
         for (store, call) in std::mem::take(&mut self.started) {
@@ -67,7 +69,7 @@ impl<T: Send + 'static> Calls<T> {
     }
 
     /// The answers of the late calls that have ended by now.
-    pub(super) fn take_late(&mut self) -> Vec<(u64, T)> {
+    pub fn take_late(&mut self) -> Vec<(u64, T)> {
         let mut answers = Vec::new();
         for (store, call) in std::mem::take(&mut self.late) {
             match call.try_recv() {
@@ -81,5 +83,27 @@ impl<T: Send + 'static> Calls<T> {
     fn note(&mut self, store: u64, outcome: Outcome<T>) -> Option<(u64, T)> {
         self.durations.insert(store, outcome.as_ref().map_or(Duration::ZERO, |(_, took)| *took));
         outcome.map(|(answer, _)| (store, answer))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_that_hangs_is_left_running_and_not_repeated() {
+        let mut calls = Calls { is_live: true, ..Calls::default() };
+        calls.start(1, || Some("first"));
+        assert_eq!(calls.wait(), [(1, "first")]);
+
+        let (release, released) = mpsc::channel();
+        calls.start(1, move || released.recv().ok());
+        assert_eq!(calls.wait(), []);
+        calls.start(1, || Some("repeated"));
+        assert_eq!(calls.wait(), []);
+
+        release.send("late").unwrap();
+        let answer = std::iter::repeat_with(|| calls.take_late()).flatten().next();
+        assert_eq!(answer, Some((1, "late")));
     }
 }

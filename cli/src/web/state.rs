@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::controls;
 use crate::cluster::Cluster;
+use crate::concurrent::Calls;
 use crate::environment::now_ms;
 use crate::error::CliError;
 use crate::health::{Signs, StoreSigns, Verdict};
@@ -120,6 +121,7 @@ pub(super) struct Poller {
     target: Target,
     surveyor: Surveyor,
     cluster: Option<Cluster>,
+    calls: Calls<Counters>,
     /// By store, as of the last poll.
     metrics: BTreeMap<u64, Metrics>,
     /// The last counters, and when they were read.
@@ -137,6 +139,7 @@ impl Poller {
             target: target.clone(),
             surveyor,
             cluster,
+            calls: Calls::default(),
             metrics: BTreeMap::new(),
             counted: None,
             operators: Vec::new(),
@@ -194,7 +197,9 @@ impl Poller {
             signs.stores.entry(store).or_default().failure = Some("it stopped answering".into());
         }
         let mut counts = BTreeMap::new();
-        for (store, counted, metrics, own) in self.surveyor.ask_again(counters) {
+        for Counters { store, counted, metrics, signs: own } in
+            self.surveyor.ask_again(&mut self.calls, counters)
+        {
             counts.insert(store, counted);
             self.metrics.insert(store, metrics);
             signs.stores.insert(store, own);
@@ -227,7 +232,15 @@ impl Poller {
     }
 }
 
-fn counters(session: &Session) -> Option<(u64, Counted, Metrics, StoreSigns)> {
+/// What one store has counted and measured.
+struct Counters {
+    store: u64,
+    counted: Counted,
+    metrics: Metrics,
+    signs: StoreSigns,
+}
+
+fn counters(session: &Session) -> Option<Counters> {
     let (status, counts) = session.slot_counts().ok()?;
     let (metrics, reads, flow) = session.metrics_and_load(false).ok()?;
     let metrics = metrics.unwrap_or_default();
@@ -240,7 +253,7 @@ fn counters(session: &Session) -> Option<(u64, Counted, Metrics, StoreSigns)> {
         flow,
     };
     let counted = Counted { since_us: status.started_us, until_us: status.now_us, counts };
-    Some((status.store, counted, metrics, signs))
+    Some(Counters { store: status.store, counted, metrics, signs })
 }
 
 fn stores(survey: &Survey, known: &ClusterModel, timings: &BTreeMap<u64, Timings>) -> Vec<Store> {
