@@ -50,7 +50,7 @@ pub(super) fn table(rows: &[ChangedRow], is_cut: bool, page: &mut Page) {
         .column("row", |it| it.change)
         .column("family", |it| it.family)
         .column("key → value", |it| &it.summary)
-        .write_or("No rows changed.", page);
+        .write_or("No rows changed. Writing a value that a row already has changes nothing.", page);
     if !more.is_empty() {
         page.dim(&format!("{} more rows; use -o json to see all", more.len()));
     }

@@ -78,6 +78,9 @@ pub(crate) fn run(
     environment.progress("");
     let replicas = known.as_ref().map_or(0, |known| known.wanted_replicas());
     let waited = Waited { is_safe: obstacles.is_empty(), replicas, obstacles };
+    // The answer is about the end of the wait.
+    let waited_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    environment.now_ms = environment.now_ms.saturating_add(waited_ms);
     let header = live::header(&cluster, known.as_ref(), environment);
     let exit = print(&waited, Some(&header), &args.output, environment)?;
     Ok(if waited.is_safe { exit } else { Exit::NoAnswer })
