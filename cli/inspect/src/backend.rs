@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
-use neokv_engine::sst::SstFile;
+use neokv_engine::sst::{Entries, SstFile};
 use neokv_engine::transfer::LivePage;
 use neokv_engine::{Cursor, Direction, Engine, FamilyStats, KeyRange, Read, Space};
 
@@ -27,8 +27,14 @@ pub(crate) trait Backend: Send + Sync {
     }
     fn live_rows(&self, family: Family, range: KeyRange) -> Result<LivePage>;
     fn storage(&self) -> Result<Storage>;
-    /// At most `limit` rows of a file, and at least one if it has any from that key on.
-    fn read_sst(&self, name: &str, from: &[u8], limit: usize) -> Result<SstContent>;
+    /// At most `limit` entries of a file, and at least one if it has any from that key on.
+    fn read_sst(
+        &self,
+        name: &str,
+        entries: Entries,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<SstContent>;
     fn file_bytes(&self, family: Family, range: KeyRange) -> Result<u64>;
     fn space(&self) -> Result<Space>;
     /// The size of the write-ahead log's files.
@@ -62,7 +68,7 @@ pub struct Storage {
 /// A part of one file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SstContent {
-    /// Keys and values, without tombstones.
+    /// Keys and values. The value of a tombstone is empty.
     pub rows: Vec<(Bytes, Bytes)>,
     /// Of the whole file, as `name=value; …`.
     pub properties: String,
@@ -97,9 +103,15 @@ impl Backend for Engine {
         })
     }
 
-    fn read_sst(&self, name: &str, from: &[u8], limit: usize) -> Result<SstContent> {
+    fn read_sst(
+        &self,
+        name: &str,
+        entries: Entries,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<SstContent> {
         let mut rows = Vec::new();
-        let properties = Engine::read_sst(self, name, from, &mut |key, value| {
+        let properties = Engine::read_sst(self, name, entries, from, &mut |key, value| {
             rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
             rows.len() < limit
         })?;

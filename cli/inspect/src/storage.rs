@@ -1,10 +1,12 @@
 //! How the rows of a store lie on its disk: families, files, and the share of slots.
 
+use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, decode_slot_stats, slot_bounds};
 use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_encoding::slot_stats::SlotStats;
 use neokv_engine::KeyRange;
+use neokv_engine::sst::Entries;
 pub use neokv_engine::sst::SstFile;
 
 pub use crate::backend::{SstContent, Storage};
@@ -59,8 +61,25 @@ pub fn read(
 ) -> Result<SstContent, InspectError> {
     source
         .backend
-        .read_sst(&file.name, from, limit)
+        .read_sst(&file.name, Entries::Rows, from, limit)
         .map_err(|error| source.failed(file.family, error))
+}
+
+/// The first keys that a file deletes, without deleted ranges.
+///
+/// # Errors
+/// The file is damaged, or a compaction has replaced it.
+pub fn tombstones(
+    source: &Source,
+    file: &SstFile,
+    limit: usize,
+) -> Result<Vec<Bytes>, InspectError> {
+    // If their number is known, the read can end with the last one.
+    let known = usize::try_from(file.tombstones).ok().filter(|count| *count > 0);
+    let limit = known.map_or(limit, |count| limit.min(count));
+    let read = source.backend.read_sst(&file.name, Entries::Tombstones, &[], limit);
+    let content = read.map_err(|error| source.failed(file.family, error))?;
+    Ok(content.rows.into_iter().map(|(key, _)| key).collect())
 }
 
 /// The newest file that has this very row.

@@ -39,7 +39,7 @@ Examples:
     /// Compact a store's SST files to reclaim space, and show what was merged and dropped
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
-  neoctl compact --family subkey --dry-run")]
+  neoctl compact --family subkey --dry-run    use --write instead to compact")]
     Compact {
         /// Only include this column family
         #[arg(long, value_parser = family())]
@@ -70,6 +70,18 @@ Examples:
 Examples:
   neoctl sst levels")]
     Levels,
+    /// List the deleted keys whose tombstones are still in SST files
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl sst tombstones --family metadata")]
+    Tombstones {
+        /// Only include this column family
+        #[arg(long, value_parser = family())]
+        family: Option<Family>,
+        /// Maximum number of tombstones to list; 0 lists all
+        #[arg(long, default_value_t = 50, value_name = "N")]
+        limit: usize,
+    },
     /// Show the RocksDB table properties of an SST file
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:

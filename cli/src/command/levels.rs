@@ -1,16 +1,20 @@
-//! What SST files hold: by level for `sst levels`, and before and after `compact`.
+//! What SST files hold: by level for `sst levels`, their tombstones, and before and after
+//! `compact`.
 
 use std::collections::BTreeSet;
 
 use neokv_encoding::family::Family;
-use neokv_inspect::storage::SstFile;
+use neokv_inspect::Source;
+use neokv_inspect::storage::{self, SstFile};
 use serde::Serialize;
 
 use super::or_dash;
+use crate::error::CliError;
 use crate::output::amount::Size;
 use crate::output::columns::columns;
 use crate::output::json::Number;
 use crate::output::listing::{Listed, Listing};
+use crate::output::stored_key::StoredKey;
 
 /// The sums over some files.
 #[derive(Clone, Copy, Serialize)]
@@ -70,6 +74,71 @@ impl Listed for Level {
         ">size" => Size(it.contents.bytes.0),
         ">rows" => or_dash(it.contents.rows),
         ">tombstones" => or_dash(it.contents.tombstones),
+    }
+}
+
+/// A key that a file deletes.
+#[derive(Serialize)]
+pub(super) struct Tombstone {
+    file: String,
+    family: &'static str,
+    level: u32,
+    key: StoredKey,
+}
+
+/// The first tombstones in the files of one family or all, in the order of `sst list`.
+pub(super) fn tombstones(
+    source: &Source,
+    family: Option<Family>,
+    limit: usize,
+) -> Result<Listing<Tombstone>, CliError> {
+    let mut files = storage::storage(source)?.files;
+    files.retain(|file| family.is_none_or(|it| it == file.family));
+    // A file without entries is one whose counts RocksDB has not read yet.
+    files.retain(|file| file.tombstones > 0 || file.entries == 0);
+    let mut found = Vec::new();
+    let mut problems = Vec::new();
+    for file in &files {
+        // One more than the limit tells whether there are more.
+        let wanted = (limit - found.len()).saturating_add(1);
+        match storage::tombstones(source, file, wanted) {
+            Ok(keys) => found.extend(keys.into_iter().map(|bytes| Tombstone {
+                file: file.name.clone(),
+                family: file.family.name(),
+                level: file.level,
+                key: StoredKey { family: file.family, bytes },
+            })),
+            // A damaged file, or one that a compaction has just replaced, hides no other.
+            Err(error) => {
+                let is_gone = storage::storage(source)?.files.iter().all(|it| it.name != file.name);
+                problems.push(match is_gone {
+                    true => format!("{} was compacted meanwhile; run this again", file.name),
+                    false => format!("{}: {error}", file.name),
+                });
+            }
+        }
+        if found.len() > limit {
+            break;
+        }
+    }
+    let more = found.len() > limit;
+    found.truncate(limit);
+    Ok(Listing { rows: found, more, problems })
+}
+
+impl Listed for Tombstone {
+    const SCHEMA: &'static str = "sst-tombstones";
+    const NONE: &'static str = "No tombstones of single keys in the matching SST files. Recent \
+                                deletes are only in memory and the logs; run neoctl flush -w to \
+                                write them out.";
+    const REMARK: &'static str =
+        "not listed: deleted ranges, and tombstones that a newer write in the same file hides";
+
+    columns! { it:
+        "file" => it.file,
+        "family" => it.family,
+        ">level" => it.level,
+        "key" => it.key,
     }
 }
 

@@ -13,7 +13,7 @@ use neokv_inspect::storage::{self, SstFile};
 use neokv_inspect::{InspectError, Source, region};
 use serde::Serialize;
 
-use super::levels::{Contents, levels};
+use super::levels::{Contents, levels, tombstones};
 use super::{answer, joined, limit, maintenance, or_dash};
 use crate::args::{Cf, Globals, Sst, Storage};
 use crate::code::Exit;
@@ -51,6 +51,11 @@ pub(crate) fn execute(
         Storage::Sst(Sst::Levels) => answer(args, About::Store, environment, |source| {
             Ok(levels(&storage::storage(source)?.files))
         }),
+        Storage::Sst(Sst::Tombstones { family, limit: most }) => {
+            answer(args, About::Store, environment, |source| {
+                tombstones(source, *family, limit(*most))
+            })
+        }
         Storage::Sst(Sst::Props { file }) => {
             answer(args, About::Store, environment, |source| properties(source, file))
         }
@@ -211,7 +216,7 @@ fn rows(
 impl Listed for FileRow {
     const SCHEMA: &'static str = "sst-keys";
     const NONE: &'static str = "No matching rows in this file; it may contain only tombstones.";
-    const REMARK: &'static str = "tombstones are not listed; neoctl sst list shows their count";
+    const REMARK: &'static str = "for the keys that the file deletes, see neoctl sst tombstones";
 
     columns! { it:
         ">value" => Size(it.value.0.len() as u64),

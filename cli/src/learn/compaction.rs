@@ -23,6 +23,7 @@ pub(super) fn compaction(class: &mut Class<'_>, playground: &mut Playground) -> 
     class.redis("SET a new")?;
     class.redis("DEL b")?;
     flush(class)?;
+    class.neoctl("sst tombstones --family metadata")?;
     class.redis("MGET a b")?;
     let why = "Both old values are still in the first file. The second one has the new value of a, \
                and a tombstone for b: a row that says that its key is deleted. A read asks the \

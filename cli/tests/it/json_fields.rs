@@ -87,10 +87,17 @@ fn released_json_fields_of_a_directory_still_exist() {
     }
     // The examples have no file to show.
     let dir = tempfile::tempdir().unwrap();
-    stores::small(dir.path()).flush().unwrap();
+    let engine = stores::small(dir.path());
+    engine.flush().unwrap();
+    let mut batch = engine.log_batch();
+    batch.delete(neokv_encoding::family::Family::Default, "gone");
+    engine.write_log(batch, neokv_engine::Durability::Buffered).unwrap();
+    engine.flush().unwrap();
+    drop(engine);
+    fields.read(&run("neoctl -o json sst tombstones", dir.path()).1);
     let files = run("neoctl -o json sst list", dir.path()).1;
     fields.read(&files);
-    let name = &serde_json::from_str::<Value>(&files).unwrap()["answer"]["rows"][0]["name"];
+    let name = &serde_json::from_str::<Value>(&files).unwrap()["answer"]["rows"][1]["name"];
     for command in ["props", "keys"] {
         let (exit, stdout, stderr) =
             run(&format!("neoctl -o json sst {command} {name}"), dir.path());

@@ -83,7 +83,7 @@ fn an_invalid_answer_is_explained() {
 
 #[test]
 fn compaction() {
-    play("compaction", "c a", &["tombstones dropped", "2 → 1"]);
+    play("compaction", "c a", &[r#"user key "b""#, "tombstones dropped", "2 → 1"]);
 }
 
 #[test]

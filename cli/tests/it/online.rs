@@ -130,6 +130,54 @@ fn the_server_and_its_files_give_the_same_answers() {
 }
 
 #[test]
+fn the_server_and_its_files_list_the_same_tombstones() {
+    let mut real = Real::alone(&[]);
+    real.redis("MSET apple 1 banana 2 cherry 3 date 4");
+    real.says("compact -w", 0, "queried the server");
+    let line = "sst tombstones --family metadata";
+    real.says(line, 1, "No tombstones");
+    // Each flush makes a file, and the newest is listed first.
+    for request in ["DEL banana", "DEL apple cherry"] {
+        real.redis(request);
+        real.says("flush -w", 0, "queried the server");
+    }
+    let online = real.json(line);
+    let keys = column(&online["rows"], "/key/escaped");
+    assert_eq!(keys.len(), 3, "{keys:?}");
+    for (key, name) in keys.iter().zip(["cherry", "apple", "banana"]) {
+        assert!(key.ends_with(name), "{keys:?}");
+    }
+    for limit in 1..=3 {
+        let part = real.json(&format!("{line} --limit {limit}"));
+        assert_eq!(column(&part["rows"], "/key/escaped"), keys[..limit]);
+        assert_eq!(part["more"], limit < 3);
+    }
+    real.0.process("store-1").unwrap().kill();
+    assert_eq!(real.json(line), online);
+    real.says("compact -w", 0, "server not running");
+    real.says(line, 1, "No tombstones");
+}
+
+#[test]
+fn a_server_sends_tombstones_in_pages() {
+    let real = Real::alone(&[]);
+    let mut client = real.connect();
+    // Together they are longer than two pages.
+    let keys = Vec::from_iter((0..600).map(|number| format!("{number:01000}")));
+    let pairs = keys.iter().flat_map(|key| [key.as_str(), "v"]);
+    client.call(&Vec::from_iter(["MSET"].into_iter().chain(pairs))).unwrap();
+    real.says("compact -w", 0, "queried the server");
+    let names = keys.iter().map(String::as_str);
+    client.call(&Vec::from_iter(["DEL"].into_iter().chain(names))).unwrap();
+    real.says("flush -w", 0, "queried the server");
+    let listed = real.json("sst tombstones --family metadata --limit 0");
+    let listed = column(&listed["rows"], "/key/escaped");
+    let mut names = Vec::from_iter(listed.iter().map(|key| &key[key.len() - 1000..]));
+    names.sort_unstable();
+    assert!(names == keys);
+}
+
+#[test]
 fn values_in_json_and_message_pack_are_indented_too() {
     let real = Real::alone(&[]);
     real.redis(r#"MSET whole {"a":["\u009b"]} cut {"a":"#);

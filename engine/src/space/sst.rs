@@ -12,7 +12,10 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 
 use neokv_encoding::family::Family;
-use rocksdb::{DB, ExportImportFilesMetaData, ImportColumnFamilyOptions, LiveFile, properties};
+use rocksdb::{
+    DB, DBRawIterator, ExportImportFilesMetaData, ImportColumnFamilyOptions, LiveFile, ReadOptions,
+    properties,
+};
 
 use crate::base::error::{EngineError, Result};
 use crate::engine::Engine;
@@ -61,6 +64,15 @@ impl SstFile {
     }
 }
 
+/// Which entries of a file are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Entries {
+    /// The keys that have a value.
+    Rows,
+    /// The keys that are deleted. They come with an empty value. Deleted ranges are not among them.
+    Tombstones,
+}
+
 impl Engine {
     /// All files by family, in the order in which a read asks them: the newest first.
     ///
@@ -73,14 +85,16 @@ impl Engine {
         Ok(files)
     }
 
-    /// Shows key and value of the rows in one file, beginning at `from`, while `visit` returns
-    /// true. Tombstones are passed over. Returns the file's properties, as `name=value; …`.
+    /// Shows key and value of these entries of one file, beginning at `from`, while `visit` returns
+    /// true. Of a key, only the newest entry counts. Returns the file's properties, as
+    /// `name=value; …`.
     ///
     /// # Errors
     /// The store has no such file, or it cannot be read.
     pub fn read_sst(
         &self,
         name: &str,
+        entries: Entries,
         from: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<String> {
@@ -111,14 +125,42 @@ impl Engine {
         db.create_column_family_with_import(&options, FAMILY, &import, &imported)?;
 
         let family = db.cf_handle(FAMILY).ok_or_else(missing)?;
-        let mut rows = db.raw_iterator_cf(family);
-        rows.seek(from);
-        while rows.item().is_some_and(|(key, value)| visit(key, value)) {
-            rows.next();
+        let properties = db.property_value_cf(family, properties::AGGREGATED_TABLE_PROPERTIES)?;
+        let properties = properties.unwrap_or_default();
+        match entries {
+            Entries::Rows => walk(db.raw_iterator_cf(family), from, visit)?,
+            // Without this, the whole file would be read in vain.
+            Entries::Tombstones if properties.contains("# deletions=0;") => {}
+            Entries::Tombstones => {
+                // With a lower bound on timestamps, RocksDB stops at tombstones too, and gives each
+                // key with its trailer. Our keys have no timestamps, so the bound excludes nothing.
+                let mut with_trailers = ReadOptions::default();
+                with_trailers.set_iter_start_ts([0]);
+                let all = db.raw_iterator_cf_opt(family, with_trailers);
+                walk(all, from, &mut |key, _| deleted_key(key).is_none_or(|key| visit(key, &[])))?;
+            }
         }
-        rows.status()?;
-        Ok(db
-            .property_value_cf(family, properties::AGGREGATED_TABLE_PROPERTIES)?
-            .unwrap_or_default())
+        Ok(properties)
     }
+}
+
+fn walk(
+    mut entries: DBRawIterator<'_>,
+    from: &[u8],
+    visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+) -> Result<()> {
+    entries.seek(from);
+    while entries.item().is_some_and(|(key, value)| visit(key, value)) {
+        entries.next();
+    }
+    Ok(entries.status()?)
+}
+
+/// The key without its trailer, if that is a tombstone's. A trailer is one byte for the type of the
+/// entry, and seven for its sequence number.
+fn deleted_key(with_trailer: &[u8]) -> Option<&[u8]> {
+    const DELETION: u8 = 0;
+    const SINGLE_DELETION: u8 = 7;
+    let (key, [kind, ..]) = with_trailer.split_last_chunk::<8>()?;
+    matches!(*kind, DELETION | SINGLE_DELETION).then_some(key)
 }

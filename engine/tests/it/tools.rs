@@ -5,7 +5,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use neokv_encoding::family::Family;
-use neokv_engine::{Direction, Durability, Engine, EngineError, KeyRange, copy_stopped};
+use neokv_engine::sst::Entries;
+use neokv_engine::{Direction, Durability, Engine, EngineError, KeyRange, LogBatch, copy_stopped};
 
 use crate::support::{files, get, keys, open, put};
 
@@ -166,4 +167,76 @@ fn after_background_work_a_read_starts_no_compaction() {
     assert!(get(&engine.snapshot(), Family::Metadata, b"in a file").is_some());
     engine.wait_for_background_work().unwrap();
     assert_eq!(engine.sst_files().unwrap(), before);
+}
+
+#[test]
+fn the_rows_and_the_tombstones_of_a_file_are_read_apart() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    // Enough keys for many blocks. The last bytes of a row look like the trailer of a tombstone.
+    let key = |number: u32| [&number.to_be_bytes()[..], &[0; 8]].concat();
+    (0..3000).for_each(|number| put(&engine, Family::Default, &key(number), b"old"));
+    engine.flush().unwrap();
+    let mut batch = engine.batch();
+    for number in 0..3000 {
+        match number % 3 {
+            0 => batch.put(Family::Default, key(number), b""),
+            _ => batch.delete(Family::Default, key(number)),
+        }
+    }
+    engine.write(batch, Durability::Buffered).unwrap();
+    engine.flush().unwrap();
+
+    let files = engine.sst_files().unwrap();
+    let newest = files.iter().find(|file| file.family == Family::Default).unwrap();
+    let read = |entries, from: u32, most: usize| {
+        let mut keys = Vec::new();
+        let mut visit = |key: &[u8], value: &[u8]| {
+            assert!(value.is_empty());
+            keys.push(key.to_vec());
+            keys.len() < most
+        };
+        engine.read_sst(&newest.name, entries, &key(from), &mut visit).unwrap();
+        keys
+    };
+    let rows = Vec::from_iter((0..3000).filter(|it| it % 3 == 0).map(key));
+    let deleted = Vec::from_iter((0..3000).filter(|it| it % 3 != 0).map(key));
+    assert_eq!(read(Entries::Rows, 0, usize::MAX), rows);
+    assert_eq!(read(Entries::Tombstones, 0, usize::MAX), deleted);
+    assert_eq!(read(Entries::Tombstones, 1502, 2), [key(1502), key(1504)]);
+}
+
+#[test]
+fn only_the_newest_entry_of_a_key_in_a_file_counts() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    let write = |change: &dyn Fn(&mut LogBatch)| {
+        let mut batch = engine.log_batch();
+        change(&mut batch);
+        engine.write_log(batch, Durability::Buffered).unwrap();
+        // It keeps this state in the file, beside the later ones.
+        engine.snapshot()
+    };
+    let family = Family::RaftState;
+    let _snapshots = [
+        write(&|batch| ["a", "b", "c", "d"].iter().for_each(|key| batch.put(family, key, "1"))),
+        write(&|batch| ["a", "b", "c"].iter().for_each(|key| batch.delete(family, key))),
+        write(&|batch| batch.put(family, "b", "2")),
+        write(&|batch| batch.delete_range(family, "c", "e")),
+    ];
+    engine.flush().unwrap();
+    let files = engine.sst_files().unwrap();
+    let file = files.iter().find(|file| file.family == family).unwrap();
+    assert_eq!(file.tombstones, 4);
+    let read = |entries| {
+        let mut found = Vec::new();
+        let mut visit = |key: &[u8], value: &[u8]| {
+            found.push([key, value].concat());
+            true
+        };
+        engine.read_sst(&file.name, entries, &[], &mut visit).unwrap();
+        found
+    };
+    assert_eq!(read(Entries::Rows), [b"b2"]);
+    assert_eq!(read(Entries::Tombstones), [b"a"]);
 }

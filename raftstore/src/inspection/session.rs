@@ -8,12 +8,12 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, RaftStateKind};
 use neokv_engine::histogram::Histogram;
 use neokv_engine::recovery::wal::dump::{self, LoggedWrite};
-use neokv_engine::sst::SstFile;
+use neokv_engine::sst::{Entries, SstFile};
 use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read as _, Result, Snapshot, Space};
 
 use super::events::{Recorder, Trace};
 use super::proto::question::Kind;
-use super::proto::{self, Answer, Disk, Failure, Question, Range, Row, StoreStatus};
+use super::proto::{self, Answer, Disk, Failure, Question, Range, ReadSst, Row, StoreStatus};
 use super::{Inspected, Process, Traffic, now_us};
 use crate::base::state_file::StateFile;
 
@@ -64,11 +64,8 @@ impl<'a> Session<'a> {
                 answer.families = Family::ALL.map(|family| family_stats(engine, family)).into();
                 answer.files = engine.sst_files()?.into_iter().map(sst_file).collect();
             }
-            Kind::ReadSst(read) => {
-                let properties =
-                    engine.read_sst(&read.name, &read.from, &mut page(answer, read.rows))?;
-                answer.properties = properties;
-            }
+            Kind::ReadSst(read) => read_sst(engine, &read, Entries::Rows, answer)?,
+            Kind::ReadTombstones(read) => read_sst(engine, &read, Entries::Tombstones, answer)?,
             Kind::ReadWal(read) => read_wal(engine, &read, answer)?,
             Kind::Size(asked) => answer.size = engine.file_bytes(&[range(&asked)?])?,
             Kind::Trace(region) => {
@@ -293,6 +290,13 @@ fn page(answer: &mut Answer, rows: u32) -> impl FnMut(&[u8], &[u8]) -> bool {
         answer.more = answer.rows.len() >= rows as usize || bytes >= PAGE_BYTES;
         !answer.more
     }
+}
+
+fn read_sst(engine: &Engine, read: &ReadSst, entries: Entries, answer: &mut Answer) -> Result<()> {
+    let properties =
+        engine.read_sst(&read.name, entries, &read.from, &mut page(answer, read.rows))?;
+    answer.properties = properties;
+    Ok(())
 }
 
 fn row(key: &[u8], value: &[u8]) -> Row {

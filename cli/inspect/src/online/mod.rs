@@ -397,6 +397,7 @@ fn in_words(question: &Kind) -> String {
         Kind::Release(_) => "release the snapshot".into(),
         Kind::Storage(_) => "list the files".into(),
         Kind::ReadSst(read) => format!("read {}", read.name),
+        Kind::ReadTombstones(read) => format!("read the tombstones of {}", read.name),
         Kind::ReadWal(_) => "read the write-ahead log".into(),
         Kind::Size(asked) => format!("size of {}", range(asked)),
         Kind::Trace(region) => format!("trace Region {region}"),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_engine::recovery::wal::dump::{LoggedWrite, WalWrite};
-use neokv_engine::sst::SstFile;
+use neokv_engine::sst::{Entries, SstFile};
 use neokv_engine::transfer::LivePage;
 use neokv_engine::{Direction, FamilyStats, KeyRange, Space};
 
@@ -66,15 +66,21 @@ impl Backend for Session {
         })
     }
 
-    fn read_sst(&self, name: &str, from: &[u8], limit: usize) -> Result<SstContent> {
+    fn read_sst(
+        &self,
+        name: &str,
+        entries: Entries,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<SstContent> {
         let (mut rows, mut from) = (Vec::new(), from.to_vec());
         loop {
             let missing = u32::try_from(limit - rows.len()).unwrap_or(u32::MAX);
-            let answer = self.ask(Kind::ReadSst(ReadSst {
-                name: name.into(),
-                from: from.into(),
-                rows: missing,
-            }))?;
+            let read = ReadSst { name: name.into(), from: from.into(), rows: missing };
+            let answer = self.ask(match entries {
+                Entries::Rows => Kind::ReadSst(read),
+                Entries::Tombstones => Kind::ReadTombstones(read),
+            })?;
             let next = answer.rows.last().filter(|_| answer.more).map(|last| after(&last.key));
             rows.extend(answer.rows.into_iter().map(|row| (row.key, row.value)));
             match next.filter(|_| rows.len() < limit) {
