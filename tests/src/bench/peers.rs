@@ -65,6 +65,8 @@ pub(super) fn start_if_installed(
 const APPEND_ONLY: &[&str] =
     &["--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"];
 
+const IO_THREADS: &str = "--io-threads";
+
 /// The peers, in the order of their columns.
 const PEERS: [Peer; 3] = [
     Peer {
@@ -72,7 +74,7 @@ const PEERS: [Peer; 3] = [
         program: "redis-server",
         start: Server::redis,
         arguments: APPEND_ONLY,
-        threads: ("--io-threads", &["1", "2"]),
+        threads: (IO_THREADS, &["1", "2"]),
     },
     VALKEY,
     KVROCKS,
@@ -83,7 +85,7 @@ pub(super) const VALKEY: Peer = Peer {
     program: "valkey-server",
     start: Server::valkey,
     arguments: APPEND_ONLY,
-    threads: ("--io-threads", &["1", "2"]),
+    threads: (IO_THREADS, &["1", "2"]),
 };
 
 /// A worker blocks during its sync, so only writes of different workers share one.
@@ -141,6 +143,22 @@ struct Instance {
     peer: Option<usize>,
     threads: &'static str,
     server: Server,
+}
+
+impl Instance {
+    /// Does this work as its turn.
+    fn in_turn<T>(&self, work: impl FnOnce(&Server) -> io::Result<T>) -> io::Result<T> {
+        let option = self.peer.and_then(|peer| PEERS.get(peer)).map(|peer| peer.threads.0);
+        if option != Some(IO_THREADS) || self.threads == "1" {
+            return work(&self.server);
+        }
+        // I/O threads poll for work, and Valkey's go on when its clients have left. They would take
+        // both cores from the next server, so their process runs only in its own turns.
+        self.server.resume()?;
+        let result = work(&self.server)?;
+        self.server.pause()?;
+        Ok(result)
+    }
 }
 
 /// The median rate of one server, in commands per second.
@@ -229,7 +247,7 @@ pub fn measure(
     }
     let read_keys = scaled(READ_KEYS, scale.min(1.0)).max(1);
     for instance in &instances {
-        load_keys(&instance.server, read_keys)?;
+        instance.in_turn(|server| load_keys(server, read_keys))?;
     }
     print(&format!("\nmedians of {rounds} rounds\n{}", columns::header(COLUMNS)));
     for test in TESTS.into_iter().filter(|it| names.contains(&it.name)) {
@@ -318,11 +336,11 @@ impl Turn {
 fn run_rounds(instances: &[Instance], turn: &Turn, rounds: usize) -> io::Result<Vec<Score>> {
     let mut runs: Vec<(&Instance, u32, Vec<f64>)> = Vec::new();
     for instance in instances {
-        runs.push((instance, turn.warm_up(&instance.server)?, Vec::new()));
+        runs.push((instance, instance.in_turn(|server| turn.warm_up(server))?, Vec::new()));
     }
     for _ in 0..rounds {
         for (instance, requests, rates) in &mut runs {
-            let (rate, fitting) = turn.run(&instance.server, *requests)?;
+            let (rate, fitting) = instance.in_turn(|server| turn.run(server, *requests))?;
             *requests = fitting;
             rates.push(rate);
         }
