@@ -59,7 +59,8 @@ dashboard.
 * Every metric exists from the first scrape, with two exceptions. A command has a latency histogram
   once it was called. The metrics of the meta leader appear once the stores have reported to it.
 * `CONFIG RESETSTAT` changes none of them.
-* No label names a Region, store, namespace or key, so the number of series does not grow with them.
+* No label names a Region, store or key, so the number of series does not grow with them. Each
+  namespace adds two series, which have its ID as their label.
 * On a meta server, the only Region is the one that holds the metadata.
 ";
 

@@ -61,6 +61,10 @@ pub(crate) fn facts_without_keys(context: &Context, namespace: Option<u32>) -> F
         raft: raft(context),
         expires: ExpiryFacts::default(),
         stored: stored_bytes::facts(context, namespace),
+        namespaces: match namespace {
+            Some(_) => Vec::new(),
+            None => stored_bytes::of_namespaces(context),
+        },
         engine,
         keys: 0,
     }

@@ -37,12 +37,22 @@ pub struct Facts {
     pub keys: u64,
     /// Keys with an expiry.
     pub expires: ExpiryFacts,
-    /// Bytes of keys and values.
+    /// Bytes of keys and values: for INFO of one namespace, for the metrics of this store.
+    pub stored: StoredFacts,
+    /// For the metrics, every namespace in the whole cluster.
+    pub namespaces: Vec<NamespaceFacts>,
+}
+
+/// One namespace in the whole cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct NamespaceFacts {
+    /// Its id.
+    pub id: u32,
+    /// Its stored bytes and their limit.
     pub stored: StoredFacts,
 }
 
-/// For INFO, the stored bytes of one namespace in the whole cluster. For the metrics, those of all
-/// replicas here.
+/// The stored bytes of one namespace in the whole cluster, or those of all replicas here.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StoredFacts {
     /// How many.

@@ -3,13 +3,13 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use neokv_tests::bench::cache::Zipf;
-use neokv_tests::cluster::{Cluster, Options};
+use neokv_tests::cluster::{Cluster, Node, Options};
 use neokv_tests::process::Server;
 
 use crate::backup::{path, run};
 use crate::elastic::reshape;
 use crate::scenario::Scenario;
-use crate::support::{ask, check, info, show, until};
+use crate::support::{ask, check, http, info, show, until};
 
 const LIMIT: u64 = 500_000;
 
@@ -117,6 +117,51 @@ fn a_cache_keeps_to_its_limit_through_a_failover_beside_other_tenants() {
         listed(&cluster, 1).is_some_and(|it| it.abs_diff(stored) < 50_000)
     });
     until("and the others", || [listed(&cluster, 0), listed(&cluster, 2)] == [Some(4), Some(8)]);
+}
+
+#[test]
+fn the_metrics_of_every_store_show_each_namespace_of_the_whole_cluster() {
+    // One of the four stores has no replica, and must ask the others.
+    let mut cluster = Cluster::start(Options { stores: 4, ..Options::default() }).unwrap();
+    cluster.wait_until_whole().unwrap();
+    let mut ports = Vec::new();
+    for store in cluster.running() {
+        ports.push(cluster.add_probes(Node::Store(store)).unwrap().port());
+        cluster.stop(Node::Store(store)).unwrap();
+        cluster.restart(store).unwrap();
+    }
+    cluster.wait_until_whole().unwrap();
+    cluster.put_limited_namespace(7, "cache", "blue", &["--maxmemory=5000"]).unwrap();
+    cluster.put_namespace(8, "empty", "red").unwrap();
+    cluster.client().insist(&["SET", "job", "1"]).unwrap();
+    let mut cache = cluster.client().with_token("blue");
+    cache.insist(&["SET", "page", &value_of("page")]).unwrap();
+    let until_all_show = |lines: &[&str]| {
+        for port in &ports {
+            until("the store shows them", || {
+                let page = http(*port, "/metrics");
+                let shown = page.lines().filter_map(|it| it.strip_prefix("neokv_namespace_"));
+                let is_complete = page.contains("\nneokv_stored_bytes_complete 1\n");
+                is_complete && shown.eq(lines.iter().copied())
+            });
+        }
+    };
+    until_all_show(&[
+        r#"stored_bytes{namespace="0"} 4"#,
+        r#"stored_bytes{namespace="7"} 1000"#,
+        r#"stored_bytes{namespace="8"} 0"#,
+        r#"maxmemory_bytes{namespace="0"} 0"#,
+        r#"maxmemory_bytes{namespace="7"} 5000"#,
+        r#"maxmemory_bytes{namespace="8"} 0"#,
+    ]);
+    cache.insist(&["DEL", "page"]).unwrap();
+    cluster.neoctl("namespace remove 8").unwrap();
+    until_all_show(&[
+        r#"stored_bytes{namespace="0"} 4"#,
+        r#"stored_bytes{namespace="7"} 0"#,
+        r#"maxmemory_bytes{namespace="0"} 0"#,
+        r#"maxmemory_bytes{namespace="7"} 5000"#,
+    ]);
 }
 
 #[test]

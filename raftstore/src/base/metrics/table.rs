@@ -1,7 +1,7 @@
 //! Tables of metrics, and their text in Prometheus' exposition format.
 //!
-//! Label values are `&'static str`, so no label can grow with Regions, stores or keys, and none
-//! needs escaping.
+//! Label values are `&'static str` or the id of a namespace. So no label can grow with Regions,
+//! stores or keys, and none needs escaping.
 
 use std::fmt::Display;
 
@@ -14,6 +14,8 @@ pub struct Metric<T> {
     /// Its kind and its values.
     pub read: Read<T>,
 }
+
+const NAMESPACE_LABEL: &str = "namespace";
 
 /// One value for each value of a label.
 pub type Series<V> = Vec<(&'static str, V)>;
@@ -30,6 +32,8 @@ pub enum Read<T> {
     WholeGauge(fn(&T) -> u64),
     /// Such a gauge for each value of this label.
     WholeGauges(&'static str, fn(&T) -> Series<u64>),
+    /// Such a gauge for each namespace, by its id.
+    NamespaceGauges(fn(&T) -> Vec<(u32, u64)>),
     /// A counter for each value of this label.
     Counters(&'static str, fn(&T) -> Series<u64>),
     /// The same with fractions, such as of seconds.
@@ -83,6 +87,7 @@ impl<T> Metric<T> {
             Read::Counter(_) => ("counter", None),
             Read::Counters(label, _) | Read::FloatCounters(label, _) => ("counter", Some(label)),
             Read::Gauges(label, _) | Read::WholeGauges(label, _) => ("gauge", Some(label)),
+            Read::NamespaceGauges(_) => ("gauge", Some(NAMESPACE_LABEL)),
             Read::Histograms(label, _) => ("histogram", Some(label)),
             Read::Summary(_) => ("distribution", None),
         };
@@ -101,6 +106,7 @@ impl<T> Metric<T> {
             Read::WholeGauges(label, read) | Read::Counters(label, read) => {
                 lines(name, label, read(facts))
             }
+            Read::NamespaceGauges(read) => lines(name, NAMESPACE_LABEL, read(facts)),
             Read::Histograms(label, read) => read(facts)
                 .into_iter()
                 .map(|(of, histogram)| histogram.render(name, &format!("{label}=\"{of}\"")))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use neokv_engine::FamilyStats;
 use neokv_raftstore::metrics::table::{Metric, Read, Series};
 
-use crate::state::facts::Facts;
+use crate::state::facts::{Facts, StoredFacts};
 use crate::state::stats::CommandCount;
 use crate::state::stats::errors::PUBLIC_CODES;
 
@@ -39,6 +39,10 @@ metrics_table! {
     "neokv_stored_bytes", WholeGauge,
         "Size of the live keys and values in this store's Regions, before compression.",
         |f| f.stored.bytes;
+    "neokv_stored_bytes_complete", WholeGauge,
+        "0 while some keys are not measured yet, or this store lacks the report of another. The \
+        stored bytes are then estimates.",
+        |f| u64::from(f.namespaces.iter().all(|it| it.stored.is_complete));
     "neokv_maxmemory_used_percent", WholeGauge,
         "Stored bytes as a percentage of maxmemory, for the fullest namespace with noeviction.",
         |f| f.stored.fullest_percent;
@@ -172,6 +176,13 @@ metrics_table! {
         |f| by_command(f, |it| it.microseconds);
     "neokv_errors_total", Counters by "code",
         "Error replies by code; the codes that scripts make up count as OTHER.", errors;
+    "neokv_namespace_stored_bytes", NamespaceGauges,
+        "Size of a namespace's live keys and values in the whole cluster, before compression. \
+        Every store reports it, so do not sum it. A store that is cut off keeps the last reports \
+        of the others.",
+        |f| by_namespace(f, |it| it.bytes);
+    "neokv_namespace_maxmemory_bytes", NamespaceGauges,
+        "Limit on a namespace's stored bytes; 0 for none.", |f| by_namespace(f, |it| it.limit);
     "neokv_rocksdb_family_bytes", WholeGauges by "family",
         "Size of the live files by column family.", |f| by_family(f, |it| it.live_file_bytes);
     "neokv_rocksdb_family_keys", WholeGauges by "family", "Estimated keys by column family.",
@@ -180,6 +191,10 @@ metrics_table! {
 
 fn by_command(facts: &Facts, read: fn(&CommandCount) -> u64) -> Series<u64> {
     facts.server.command_stats.iter().map(|count| (count.name, read(count))).collect()
+}
+
+fn by_namespace(facts: &Facts, read: fn(&StoredFacts) -> u64) -> Vec<(u32, u64)> {
+    facts.namespaces.iter().map(|namespace| (namespace.id, read(&namespace.stored))).collect()
 }
 
 fn by_family(facts: &Facts, read: fn(&FamilyStats) -> u64) -> Series<u64> {

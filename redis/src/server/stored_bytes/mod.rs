@@ -11,6 +11,7 @@
 pub(super) mod exchange;
 mod scan;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ use tokio::sync::watch;
 use self::scan::Pace;
 use crate::namespace::OPEN_NAMESPACE;
 use crate::server::Context;
-use crate::state::facts::StoredFacts;
+use crate::state::facts::{NamespaceFacts, StoredFacts};
 use crate::state::maxmemory::Maxmemory;
 use crate::state::slots::SlotSet;
 
@@ -79,16 +80,8 @@ async fn set_active(context: &Context, is_active: bool) -> Result<(), EngineErro
 /// What INFO shows of a stored namespace, or without one what the metrics show.
 pub(super) fn facts(context: &Context, stored: Option<u32>) -> StoredFacts {
     let maxmemory = &context.services.maxmemory;
-    if let Some(owner) = stored.map(|stored| context.services.databases.owner(stored)) {
-        let (bytes, is_complete) = maxmemory.census.lock().total(owner);
-        let setting = maxmemory.setting(owner);
-        return StoredFacts {
-            bytes: bytes.measured.saturating_add(bytes.assumed),
-            is_complete,
-            limit: setting.bytes,
-            policy: setting.policy,
-            ..StoredFacts::default()
-        };
+    if let Some(stored) = stored {
+        return of_namespace(maxmemory, context.services.databases.owner(stored));
     }
     maxmemory.ask();
     let report = maxmemory.census.lock().report(SlotSet::all());
@@ -101,6 +94,28 @@ pub(super) fn facts(context: &Context, stored: Option<u32>) -> StoredFacts {
         fullest_percent: percents.max().unwrap_or(0),
         ..StoredFacts::default()
     }
+}
+
+fn of_namespace(maxmemory: &Maxmemory, owner: u32) -> StoredFacts {
+    let (bytes, is_complete) = maxmemory.census.lock().total(owner);
+    let setting = maxmemory.setting(owner);
+    StoredFacts {
+        bytes: bytes.measured.saturating_add(bytes.assumed),
+        is_complete,
+        limit: setting.bytes,
+        policy: setting.policy,
+        ..StoredFacts::default()
+    }
+}
+
+/// What the metrics show of the default namespace and of each tenant, also of an empty one.
+pub(super) fn of_namespaces(context: &Context) -> Vec<NamespaceFacts> {
+    let mut ids = BTreeSet::from([OPEN_NAMESPACE]);
+    if let Some(known) = context.schema.namespaces_copy() {
+        ids.extend(known.namespaces.iter().map(|namespace| namespace.id));
+    }
+    let maxmemory = &context.services.maxmemory;
+    ids.into_iter().map(|id| NamespaceFacts { id, stored: of_namespace(maxmemory, id) }).collect()
 }
 
 /// The bytes and limits of all namespaces in the whole cluster, for a tool.
