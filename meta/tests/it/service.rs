@@ -36,8 +36,11 @@ struct Meta {
 
 impl Meta {
     async fn begin(settings: Settings) -> Meta {
+        Meta::on(Servers::begin().await, settings)
+    }
+
+    fn on(servers: Servers, settings: Settings) -> Meta {
         let level = neokv_encoding::level::MAX;
-        let servers = Servers::begin().await;
         let (stop, stopped) = watch::channel(false);
         let (mut addresses, mut tasks) = (Vec::new(), Vec::new());
         let cluster = proto::Cluster {
@@ -374,7 +377,8 @@ async fn only_one_new_store_gets_the_address_of_a_dead_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_and_replies_may_exceed_the_default_limit_of_grpc() {
     const COUNT: u32 = 150_000;
-    let meta = Meta::begin(Settings::default()).await;
+    // One entry holds all of them, which the quick timers leave no time for.
+    let meta = Meta::on(Servers::steady().await, Settings::default());
     let client = meta.client();
     until("a cluster", async || client.describe().await.unwrap().cluster.is_some()).await;
     let change = |name: Name, kind| proto::Change {
