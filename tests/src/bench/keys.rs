@@ -3,6 +3,18 @@
 //!
 //! Each workload gets a new server and two passes. Most keys are new in the first, and exist in the
 //! second. Only one server runs at a time, so none pays for another's background work.
+//!
+//! A pass writes as many keys as there are. `redis-benchmark` draws them at random, so 63% of the
+//! writes create a key in the first pass, and 23% in the second. `ZADD of 10` has its own clients,
+//! which create every key in the first pass and change its scores in the second. Valkey has one I/O
+//! thread, and Kvrocks 50 workers and no compression. The previous release runs once
+//! `dev/scripts/previous-release release` has built it.
+//!
+//! * CPU time includes the background work after a pass, until the server has written nothing for
+//!   1 s or 30 s have passed. For NeoKV that wait starts after 3 s, to include write-behind.
+//! * Memory is `VmRSS` after the second pass and its background work.
+//! * Disk per key counts NeoKV's data column families after `neoctl compact`, Kvrocks's SST files
+//!   after `COMPACT`, and Valkey's RDB file after `SAVE`.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,8 @@
 //! Whether ranks, counts and offsets in a sorted set cost more in a larger one.
+//!
+//! It asks for random ranks in the middle half of a set, counts half of the set, and checks every
+//! reply. It first repeats each query until its latency is steady and within ten times that of
+//! `ZSCORE`, for at most 30 s, and prints how long that took.
 
 use std::io;
 use std::time::{Duration, Instant};

@@ -15,6 +15,10 @@
 //! then judged against the floor: one client's median SET latency on the same cluster, which is one
 //! round trip and one sync. A request that waits for another one's trip takes twice the floor.
 //!
+//! A relay holds every read for half the round trip, with any number in flight. The run prints the
+//! round trip through an idle relay, and the CPU time of clients and relays per request. As root
+//! the relays run under `SCHED_FIFO`; otherwise they wait for a core, which adds to the delay.
+//!
 //! | module | what it is |
 //! | --- | --- |
 //! | [`load`] | the load generator, the same for all |

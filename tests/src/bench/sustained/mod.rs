@@ -1,7 +1,19 @@
 //! `make bench-sustained`: workloads that last long enough for postponed work, such as compaction
-//! and expiry, to set the pace. `docs/benchmarks.md` has the method.
+//! and expiry, to set the pace. `docs/benchmarks.md` has the workloads.
 //!
 //! Servers run one after the other, so that none pays for the background work of another.
+//!
+//! * **Latency.** Eight paced clients send 800 `INCR`s a second in total. Latency counts from when
+//!   a request was due. A client that is late sends its overdue requests as one pipeline.
+//! * **Errors.** After `BUSY`, a client pauses for 10 ms and resends the command, whose wait
+//!   includes all attempts. Unknown outcomes and other errors are counted and not resent.
+//! * **Bytes written** are `write_bytes` of `/proc/PID/io`, per byte of the loaders' acknowledged
+//!   keys and values. They include the paced clients' syncs, and the compactions after the load,
+//!   until the server is idle or a minute has passed.
+//! * **Keys stored per live key** is `DBSIZE` over the writes acknowledged in the preceding 5 s,
+//!   for the last ten samples under load. It is not measured for Kvrocks.
+//! * **In a cluster,** bytes written, disk use and peak memory are the maximum over the stores.
+//!   Peak memory always counts from the start of the server.
 //!
 //! | module | what it is |
 //! | --- | --- |
