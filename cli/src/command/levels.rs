@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use neokv_encoding::family::Family;
-use neokv_inspect::Source;
 use neokv_inspect::storage::{self, SstFile};
+use neokv_inspect::{InspectError, Source};
 use serde::Serialize;
 
 use super::or_dash;
@@ -108,14 +108,13 @@ pub(super) fn tombstones(
                 level: file.level,
                 key: StoredKey { family: file.family, bytes },
             })),
-            // A damaged file, or one that a compaction has just replaced, hides no other.
-            Err(error) => {
-                let is_gone = storage::storage(source)?.files.iter().all(|it| it.name != file.name);
-                problems.push(match is_gone {
-                    true => format!("{} was compacted meanwhile; run this again", file.name),
-                    false => format!("{}: {error}", file.name),
-                });
+            Err(_) if storage::storage(source)?.files.iter().all(|it| it.name != file.name) => {
+                problems.push(format!("{} was compacted meanwhile; run this again", file.name));
             }
+            // A server that fails, or is too old for this question, would do so for every file.
+            Err(error @ InspectError::Server { .. }) => return Err(error.into()),
+            // A damaged file hides no other.
+            Err(error) => problems.push(format!("{}: {error}", file.name)),
         }
         if found.len() > limit {
             break;
