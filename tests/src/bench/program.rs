@@ -151,6 +151,9 @@ struct SustainedOptions {
     /// Copy RocksDB's LOG and the server's log there too
     #[arg(long)]
     keep_log: bool,
+    /// After a load of neokv or cluster, time a restart, a repair, a backup, a flush and a restore
+    #[arg(long)]
+    operations: bool,
 }
 
 /// What a benchmark of one server is given.
@@ -332,6 +335,7 @@ impl SustainedOptions {
             previous: self.previous.or(all.previous),
             out: self.out.unwrap_or(all.out),
             keeps_log: self.keep_log,
+            times_operations: self.operations,
             neokv: self.common.arguments,
         };
         sustained::measure(&plan, print)

@@ -220,6 +220,22 @@ fn every_figure_of_the_journal_has_a_value_and_a_verdict() {
 }
 
 #[test]
+fn operations_are_timed_after_a_sustained_load() {
+    let out = tempfile::tempdir().unwrap();
+    let words = "sustained --servers neokv,cluster --only strings --data 2m --operations --out";
+    let mut arguments: Vec<&str> = words.split(' ').collect();
+    arguments.push(out.path().to_str().unwrap());
+    let text = bench(&arguments);
+    let count = |what: &str| text.lines().filter(|line| line.starts_with(what)).count();
+    for what in ["restart after kill -9: ", "backup: ", "FLUSHALL: ", "restore: "] {
+        assert_eq!(count(what), 2, "{text}");
+    }
+    for what in ["replacing a store: ", "consistency check: "] {
+        assert_eq!(count(what), 1, "{text}");
+    }
+}
+
+#[test]
 fn a_wrong_option_is_named() {
     for (arguments, error) in [
         ("cluster --rtt fast", "'fast' for '--rtt <TIME>': expected a duration"),

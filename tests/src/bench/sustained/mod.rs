@@ -21,9 +21,11 @@
 //! | `systems` | the servers |
 //! | `load` | the load generator |
 //! | `run` | one workload on one system, sampled every second |
+//! | `operations` | restart, repair, backup and restore of the loaded system |
 //! | `report`, `plot` | tables; SVG and CSV |
 
 mod load;
+mod operations;
 mod plan;
 mod plot;
 mod report;
@@ -33,7 +35,7 @@ mod systems;
 use std::{fs, io};
 
 pub use self::plan::Plan;
-use self::plan::{Kind, SERVERS, Workload};
+use self::plan::{Kind, Request, SERVERS, Workload};
 use self::run::Run;
 use self::systems::System;
 
@@ -94,6 +96,12 @@ fn run_sequence(
         fs::write(path.with_extension("txt"), report::table(&runs))?;
         fs::write(path.with_extension("csv"), plot::csv(&runs))?;
         fs::write(path.with_extension("svg"), plot::svg(workload.name, &runs))?;
+    }
+    // The keys of `sessions` expire, so a restore could not be checked.
+    let has_lasting_keys = sequence.iter().all(|it| it.request != Request::Session);
+    if plan.times_operations && kind.is_current() && has_lasting_keys {
+        print(&format!("running operations on {name}"));
+        operations::measure(plan, kind, system, print)?;
     }
     Ok(())
 }

@@ -30,6 +30,8 @@ pub struct Plan {
     pub out: PathBuf,
     /// Whether the servers' logs are copied there.
     pub keeps_log: bool,
+    /// Whether a restart, a repair, a backup and a restore are timed after a load.
+    pub times_operations: bool,
     /// Extra arguments for the current `neokv` and `neostore`.
     pub neokv: Vec<String>,
 }
@@ -48,6 +50,7 @@ impl Default for Plan {
             previous: Release::optimised_previous_folder(),
             out: "target/bench-sustained".into(),
             keeps_log: false,
+            times_operations: false,
             neokv: Vec::new(),
         }
     }

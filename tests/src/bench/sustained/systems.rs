@@ -72,12 +72,12 @@ impl System {
         Ok(System::Server(Box::new(server)))
     }
 
-    /// The processes that store data. Each accepts any key.
+    /// The running processes that store data. Each accepts any key.
     pub fn stores(&self) -> io::Result<Vec<&Server>> {
         match self {
             System::Server(server) => Ok(vec![server]),
             System::Cluster(cluster) => {
-                (0..cluster.stores()).map(|it| cluster.server(it)).collect()
+                cluster.running().into_iter().map(|it| cluster.server(it)).collect()
             }
         }
     }
