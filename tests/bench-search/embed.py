@@ -53,7 +53,8 @@ def corpus(folder: Path, count: int, cache: Path) -> tuple[list[str], np.ndarray
     if not cache.exists():
         texts = sorted(set(paragraphs(folder)))
         if len(texts) < count:
-            raise SystemExit(f"{folder} has only {len(texts)} paragraphs; install linux-doc")
+            advice = "install linux-doc and python3-doc"
+            raise SystemExit(f"{folder} has only {len(texts)} paragraphs; {advice}")
         texts = [texts[it] for it in np.random.default_rng(1).permutation(len(texts))[:count]]
         print(f"embedding {count} paragraphs, which takes minutes", flush=True)
         cache.parent.mkdir(parents=True, exist_ok=True)
