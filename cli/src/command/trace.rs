@@ -20,6 +20,7 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, UserKey};
 use neokv_encoding::proto::WriteCommand;
 use neokv_encoding::region::Descriptor;
+use neokv_inspect::entry::LogEntry;
 use neokv_inspect::key_diff::{self, Change};
 use neokv_inspect::key_dump::{self, KeyRow, KeyRows};
 use neokv_inspect::online::{Event, EventKind, Maintenance, Session};
@@ -330,25 +331,11 @@ impl<'a> Tracer<'a> {
 
     /// Looks what the write has left; `None` if it is not in the log.
     fn finish(&self, store: Number, flush: bool, now_ms: u64) -> Result<Option<Write>, CliError> {
-        let (mut source, region) = (Source::online(self.session, now_ms)?, self.region.id);
-        let applied = source.progress.get(&region).and_then(|it| it.applied);
-        let query = LogQuery {
-            region: Some(region),
-            from: Some(self.applied.saturating_add(1)),
-            to: applied,
-            limit: usize::MAX,
-        };
-        // Followers can commit an entry before the leader has written it to its own log.
-        let began = Instant::now();
-        let entries = loop {
-            let entries = raft::log(&source, &query)?.entries;
-            let written = entries.last().map_or(self.applied, |entry| entry.index);
-            if Some(written) >= applied || began.elapsed() > OWN_LOG {
-                break entries;
-            }
-            std::thread::sleep(OWN_LOG / 100);
-            source = Source::online(self.session, now_ms)?;
-        };
+        let source = Source::online(self.session, now_ms)?;
+        let region = self.region.id;
+        // The rows come first: a wait for the log moves the session on to a later state.
+        let (rows, more) = self.changed_rows(&source)?;
+        let entries = applied_since(&source, region, self.applied)?;
         let Some(own) = entries.iter().rfind(|it| entry::records(it, self.command)) else {
             return Ok(None);
         };
@@ -359,7 +346,6 @@ impl<'a> Tracer<'a> {
             .flat_map(entry::commands)
             .filter(|it| entry::keys(it).iter().any(|key| keys.contains(key)));
         let concurrent = named.count().saturating_sub(1);
-        let (rows, more) = self.changed_rows(&source)?;
         Ok(Some(Write {
             index: Number(own.index),
             entry: UserBytes(
@@ -474,6 +460,27 @@ impl<'a> Tracer<'a> {
         }
         Ok(places)
     }
+}
+
+/// The entries of a Region after this index, up to the last one that `source` has applied.
+///
+/// Followers can commit an entry before the leader has written it to its own log. It then waits,
+/// and later reads of `source` see a newer state.
+fn applied_since(source: &Source, region: u64, index: u64) -> Result<Vec<LogEntry>, CliError> {
+    // A Region that has left the store meanwhile has no log here.
+    let Some(applied) = source.progress.get(&region).and_then(|it| it.applied) else {
+        return Ok(Vec::new());
+    };
+    let from = Some(index.saturating_add(1));
+    let query = LogQuery { region: Some(region), from, to: Some(applied), limit: usize::MAX };
+    let began = Instant::now();
+    let mut entries = raft::log(source, &query)?.entries;
+    while entries.last().map_or(index, |entry| entry.index) < applied && began.elapsed() < OWN_LOG {
+        std::thread::sleep(OWN_LOG / 100);
+        let later = Source::online(session(source)?, source.read_at_ms)?;
+        entries = raft::log(&later, &query)?.entries;
+    }
+    Ok(entries)
 }
 
 /// The rows of a key, and that with the number of keys in its slot.

@@ -41,6 +41,32 @@ fn a_leader_whose_disk_hangs_steps_down() {
 }
 
 #[test]
+fn a_trace_that_waits_for_the_leaders_log_shows_no_later_write_as_its_own() {
+    if !sandbox::test(
+        "slow_disks::a_trace_that_waits_for_the_leaders_log_shows_no_later_write_as_its_own",
+    ) {
+        return;
+    }
+    let cluster = Scenario::start(1, &[]);
+    assert_eq!(cluster.call("SET k old"), "OK");
+    let leader = cluster.busiest().unwrap();
+    cluster.machine(leader).unwrap().delay_syncs(Duration::from_secs(1)).unwrap();
+    // Its writes keep the leader's log behind, and it overwrites the traced value a moment later.
+    let rival = || {
+        cluster.call("SET other v");
+        if cluster.call("GET k") == "\"mine\"" {
+            std::thread::sleep(Duration::from_millis(200));
+            cluster.call("SET k theirs");
+        }
+    };
+    repeating(rival, || {
+        let write = cluster.neoctl("trace SET k mine").unwrap()["answer"]["write"].take();
+        let summary = write["rows"][0]["summary"].as_str().unwrap();
+        assert!(summary.contains("mine") || write["note"].is_string(), "{write}");
+    });
+}
+
+#[test]
 fn reads_do_not_wait_for_the_disks_of_followers() {
     if !sandbox::test("slow_disks::reads_do_not_wait_for_the_disks_of_followers") {
         return;

@@ -11,11 +11,10 @@ use neokv_encoding::spanning::TransactionId;
 use neokv_inspect::Source;
 use neokv_inspect::entry::LogEntry;
 use neokv_inspect::online::Session;
-use neokv_inspect::raft::{self, LogQuery};
 use neokv_redis::command::spanning::Step;
 use serde::Serialize;
 
-use super::LAST_ANSWER;
+use super::{LAST_ANSWER, applied_since};
 use crate::command::raft::entry;
 use crate::command::time;
 use crate::error::CliError;
@@ -132,13 +131,7 @@ impl Logs {
     fn entries(&self, source: &Source) -> Result<Vec<(Number, LogEntry)>, CliError> {
         let mut entries = Vec::new();
         for (&region, before) in &self.applied {
-            // A Region that has left the store meanwhile has no log here.
-            let to @ Some(_) = source.progress.get(&region).and_then(|it| it.applied) else {
-                continue;
-            };
-            let from = Some(before.saturating_add(1));
-            let query = LogQuery { region: Some(region), from, to, limit: usize::MAX };
-            let log = raft::log(source, &query)?.entries;
+            let log = applied_since(source, region, *before)?;
             entries.extend(log.into_iter().map(|it| (Number(region), it)));
         }
         Ok(entries)
