@@ -260,9 +260,12 @@ async function traceUnderLoad() {
   await button("Add load").click();
   await open("Command");
   const rows = panel("5. Applying the entry changes rows");
+  // The load soon moves on to another key. Setting the same value again would then change no row.
+  let sent = 0;
   for (let traces = 0; traces < 5; traces++) {
-    await insist(() => trace("SET load:{hot0} MINE"), rows, /\S/);
-    assert.match(await rows.innerText(), /"MINE"|changes of \d+ concurrent commands/);
+    await insist(() => trace(`SET load:{hot0} MINE${++sent}`), rows, /\S/);
+    const wanted = new RegExp(`"MINE${sent}"|changes of \\d+ concurrent commands`);
+    assert.match(await rows.innerText(), wanted);
   }
 }
 
