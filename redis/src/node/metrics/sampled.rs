@@ -40,8 +40,8 @@ metrics_table! {
         "Size of the live keys and values in this store's Regions, before compression.",
         |f| f.stored.bytes;
     "neokv_stored_bytes_complete", WholeGauge,
-        "0 while some keys are not measured yet, or this store lacks the report of another. The \
-        stored bytes are then estimates.",
+        "0 while some keys are not measured yet, or this store lacks a recent report of another. \
+        The stored bytes are then estimates.",
         |f| u64::from(f.namespaces.iter().all(|it| it.stored.is_complete));
     "neokv_maxmemory_used_percent", WholeGauge,
         "Stored bytes as a percentage of maxmemory, for the fullest namespace with noeviction.",

@@ -21,7 +21,8 @@ use crate::state::slots::SlotSet;
 const INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// For this long a replica without a leader still counts, which covers a failover.
+/// For this long a replica without a leader, or a store's last report, still counts as current. That
+/// covers a failover.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
 
 /// Runs until the census is no longer wanted.
@@ -31,6 +32,7 @@ pub(super) async fn while_wanted(context: &Context) {
     let mut asked = BTreeSet::new();
     let mut answers = FuturesUnordered::new();
     let mut last_contacts = BTreeMap::new();
+    let mut last_reports = BTreeMap::<u64, Instant>::new();
     while maxmemory.is_wanted() {
         let replicas = current_replicas(context, &mut last_contacts);
         let missing = maxmemory.census.lock().set_replicas(&replicas);
@@ -41,6 +43,9 @@ pub(super) async fn while_wanted(context: &Context) {
                 }
             }
         }
+        for (store, _) in last_reports.extract_if(.., |_, at| at.elapsed() >= MAX_SILENCE) {
+            maxmemory.census.lock().outdate(store);
+        }
         let is_urgent = maxmemory.has_limits() || !maxmemory.census.lock().has_all_reports();
         let mut pause =
             std::pin::pin!(tokio::time::sleep(if is_urgent { INTERVAL } else { IDLE_INTERVAL }));
@@ -50,6 +55,7 @@ pub(super) async fn while_wanted(context: &Context) {
                 Some((store, report)) = answers.next() => {
                     asked.remove(&store);
                     if let Some(report) = report {
+                        last_reports.insert(store, Instant::now());
                         maxmemory.census.lock().adopt(store, report);
                     }
                 }

@@ -64,7 +64,7 @@ pub(crate) struct Bytes {
 pub(crate) struct Report {
     pub(crate) slots: SlotSet,
     pub(crate) by_owner: BTreeMap<u32, Bytes>,
-    /// Whether all keys in the slots were measured.
+    /// Whether all keys in the slots were measured, and the report is recent.
     pub(crate) is_complete: bool,
 }
 
@@ -210,6 +210,13 @@ impl Census {
         self.reports.retain(|_, older| !overlap(&older.slots, &report.slots));
         self.reports.insert(store, report);
         self.recount();
+    }
+
+    /// Marks a store's report as out of date. Its bytes still count, so that limits hold.
+    pub(crate) fn outdate(&mut self, store: u64) {
+        if let Some(report) = self.reports.get_mut(&store) {
+            report.is_complete = false;
+        }
     }
 
     /// Whether the keys of some slots must be counted.
