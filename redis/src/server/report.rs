@@ -174,19 +174,28 @@ fn add(sum: RaftFacts, region: Status) -> RaftFacts {
 fn server(context: &Context, namespace: Option<u32>) -> ServerFacts {
     let (stats, is_since_start) = (&context.stats, namespace.is_none());
     let mut totals = if is_since_start { stats.since_start() } else { stats.since_reset() };
-    if namespace.map(|stored| context.services.databases.owner(stored)) != Some(OPEN_NAMESPACE) {
-        totals.errors = without_script_codes(totals.errors);
-    }
     let mut command_stats = stats.command_counts(&totals);
     command_stats.retain(|count| is_since_start || count.calls != 0 || count.rejected != 0);
+    let commands = command_stats.iter().map(|count| count.calls).sum();
+    let error_replies = totals.errors.values().sum();
+    match namespace.map(|stored| context.services.databases.owner(stored)) {
+        // Anyone may read the metrics.
+        None => totals.errors = without_script_codes(totals.errors),
+        Some(OPEN_NAMESPACE) => {}
+        // A store counts all namespaces together, so these would tell a tenant what others do.
+        Some(_) => {
+            command_stats.clear();
+            totals.errors.clear();
+        }
+    }
     ServerFacts {
         clients: u64::try_from(context.clients.len()).unwrap_or(u64::MAX),
         connections: totals.connections,
         rejected_connections: totals.rejected_connections,
-        commands: command_stats.iter().map(|count| count.calls).sum(),
+        commands,
         input_bytes: totals.input_bytes,
         output_bytes: totals.output_bytes,
-        error_replies: totals.errors.values().sum(),
+        error_replies,
         expired_keys: totals.expired_keys,
         evicted_keys: totals.evicted_keys,
         command_stats,

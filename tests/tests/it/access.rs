@@ -138,14 +138,17 @@ fn the_error_codes_of_scripts_stay_out_of_the_metrics() {
 }
 
 #[test]
-fn a_tenant_does_not_see_the_error_codes_of_scripts() {
+fn a_tenant_does_not_see_the_commands_and_errors_of_others() {
     let cluster = Scenario::start(1, &PROXY);
     cluster.put_namespace(7, "shop", "blue").unwrap();
     let mut client = connect(&cluster, 0);
     check(&mut client, &[(r#"EVAL "return redis.error_reply('SECRET x')" 0"#, "-SECRET x")]);
+    let page = ask(&mut client, "INFO everything");
+    assert!(page.contains("errorstat_SECRET:") && page.contains("cmdstat_eval:"), "{page}");
     until("the token works", || ask(&mut client, "AUTH blue") == "OK");
-    let page = ask(&mut client, "INFO errorstats");
-    assert!(page.contains("errorstat_OTHER:count=1") && !page.contains("SECRET"), "{page}");
+    let page = ask(&mut client, "INFO everything");
+    assert!(page.contains("total_commands_processed:"), "{page}");
+    assert!(!page.contains("errorstat_") && !page.contains("cmdstat_"), "{page}");
 }
 
 #[test]

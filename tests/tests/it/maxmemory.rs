@@ -37,6 +37,12 @@ fn replies(cluster: &Cluster, token: &str, line: &str, text: &str) -> bool {
     })
 }
 
+/// Whether some store has sent an error with this code, in any namespace.
+fn has_sent(cluster: &Cluster, code: &str) -> bool {
+    let line = format!("errorstat_{code}:");
+    cluster.running().into_iter().any(|store| cluster.says(store, "INFO errorstats", &line))
+}
+
 #[test]
 fn a_limit_survives_a_kill_and_a_restore() {
     let mut server = Server::neokv(&[]).unwrap();
@@ -97,8 +103,8 @@ fn a_cache_keeps_to_its_limit_through_a_failover_beside_other_tenants() {
             }
         });
         // The clients repeat a refused write, so only the stores can tell that there was none.
-        for code in ["errorstat_OOM", "errorstat_BUSY"] {
-            assert!(!replies(&cluster, "blue", "INFO errorstats", code), "{code}");
+        for code in ["OOM", "BUSY"] {
+            assert!(!has_sent(&cluster, code), "{code}");
         }
         if round == 0 {
             cluster.kill(cluster.busiest().unwrap()).unwrap();
@@ -106,7 +112,7 @@ fn a_cache_keeps_to_its_limit_through_a_failover_beside_other_tenants() {
     }
     // Only now, because a store counts the errors of all tenants together.
     until("the tenant is full", || replies(&cluster, "red", "SET key value", "-OOM "));
-    assert!(replies(&cluster, "red", "INFO errorstats", "errorstat_OOM"));
+    assert!(has_sent(&cluster, "OOM"));
     assert!(peak.into_inner() <= LIMIT * 115 / 100);
     let leader = cluster.busiest().unwrap();
     let client = &mut cluster.server(leader).unwrap().connect().unwrap();
@@ -162,6 +168,32 @@ fn the_metrics_of_every_store_show_each_namespace_of_the_whole_cluster() {
         r#"maxmemory_bytes{namespace="0"} 0"#,
         r#"maxmemory_bytes{namespace="7"} 5000"#,
     ]);
+}
+
+#[test]
+fn the_last_report_of_a_silent_leader_is_an_estimate() {
+    let cluster = Cluster::start(Options { stores: 4, ..Options::default() }).unwrap();
+    cluster.wait_until_whole().unwrap();
+    cluster.client().insist(&["SET", "job", "1"]).unwrap();
+    let mut stores = cluster.running();
+    let has_no_replica = |store: &usize| cluster.says(*store, "INFO raft", "raft_regions:0");
+    let spare = stores.remove(stores.iter().position(has_no_replica).unwrap());
+    let client = &mut cluster.server(spare).unwrap().connect().unwrap();
+    let mut until_shown = |is_complete: bool| {
+        until("the store shows it", || {
+            info(client, "memory", "stored_bytes_complete") == u64::from(is_complete)
+                && info(client, "memory", "stored_bytes") == 4
+        });
+    };
+    until_shown(true);
+    for store in &stores {
+        cluster.pause(*store).unwrap();
+    }
+    until_shown(false);
+    for store in &stores {
+        cluster.resume(*store).unwrap();
+    }
+    until_shown(true);
 }
 
 #[test]

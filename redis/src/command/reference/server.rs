@@ -68,8 +68,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
          may be [an estimate](monitoring.md#info-cluster-info-and-ping). \
          `rdb_changes_since_last_save` counts write commands since \
          the last save or start; they are in the log already. \
-         Tenants see the error codes of scripts as \
-         `errorstat_OTHER`. `keyspace_hits` and \
+         For a tenant, `commandstats` and \
+         `errorstats` are empty. `keyspace_hits` and \
          `keyspace_misses` count the keys of read commands, on the node that reads them.",
     ),
     (
