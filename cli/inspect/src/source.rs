@@ -95,7 +95,7 @@ impl Source {
         Source::offline(&dir, engine, Some(scratch), server, now_ms)
     }
 
-    /// Asks a running server. An earlier source of the same session must not be used any more.
+    /// Asks a running server. Earlier sources of the same session then read its newer state too.
     ///
     /// # Errors
     /// The server gives no answer.

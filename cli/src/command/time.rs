@@ -170,7 +170,7 @@ pub(super) fn follow(
 }
 
 /// Whether a command names a key, or empties its namespace.
-fn names(command: &WriteCommand, user: &UserKey) -> bool {
+pub(super) fn names(command: &WriteCommand, user: &UserKey) -> bool {
     entry::flushed(command).contains(&user.namespace) || entry::keys(command).contains(user)
 }
 

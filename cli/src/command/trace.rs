@@ -9,6 +9,7 @@
 //! Its entry is found by its words. What other clients write to its keys meanwhile is among the
 //! rows that differ, and the answer says so.
 
+mod applied;
 mod blocked;
 mod page;
 mod transaction;
@@ -20,11 +21,9 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, UserKey};
 use neokv_encoding::proto::WriteCommand;
 use neokv_encoding::region::Descriptor;
-use neokv_inspect::entry::LogEntry;
 use neokv_inspect::key_diff::{self, Change};
 use neokv_inspect::key_dump::{self, KeyRow, KeyRows};
 use neokv_inspect::online::{Event, EventKind, Maintenance, Session};
-use neokv_inspect::raft::{self, LogQuery};
 use neokv_inspect::timeline::Timeline;
 use neokv_inspect::{InspectError, Source, storage};
 use neokv_redis::command::declare::Flag;
@@ -49,9 +48,6 @@ use crate::target::{About, Target};
 
 /// How long the followers that the majority did not need are waited for.
 const LAST_ANSWER: Duration = Duration::from_secs(1);
-
-/// How long the leader may take to write an entry that it has applied.
-const OWN_LOG: Duration = Duration::from_secs(3);
 
 /// Most times that MOVED is followed.
 const REDIRECTS: usize = 5;
@@ -100,7 +96,7 @@ struct Write {
     commands: usize,
     /// Commands of other clients that have named its keys meanwhile.
     concurrent: usize,
-    /// Says so, if there were any.
+    /// Says so, if there were any or may have been.
     note: Option<String>,
     steps: Vec<Step>,
     rows: Vec<ChangedRow>,
@@ -335,25 +331,22 @@ impl<'a> Tracer<'a> {
         let region = self.region.id;
         // The rows come first: a wait for the log moves the session on to a later state.
         let (rows, more) = self.changed_rows(&source)?;
-        let entries = applied_since(&source, region, self.applied)?;
+        let entries = applied::since(&source, region, self.applied)?.entries;
         let Some(own) = entries.iter().rfind(|it| entry::records(it, self.command)) else {
             return Ok(None);
         };
         let steps = self.steps(store, own.index)?;
-        let keys = entry::keys(self.command);
-        let named = entries
-            .iter()
-            .flat_map(entry::commands)
-            .filter(|it| entry::keys(it).iter().any(|key| keys.contains(key)));
-        let concurrent = named.count().saturating_sub(1);
+        let mut concurrent = self.logs.concurrent(&source, None)?;
+        // One of them is the traced command.
+        concurrent.commands = concurrent.commands.saturating_sub(1);
         Ok(Some(Write {
             index: Number(own.index),
             entry: UserBytes(
                 source.get(Family::RaftLog, &key::raft_log(region, own.index))?.unwrap_or_default(),
             ),
             commands: entry::commands(own).len(),
-            concurrent,
-            note: page::concurrent_note(concurrent),
+            concurrent: concurrent.commands,
+            note: concurrent.note(),
             steps,
             places: self.places(&source, &rows, flush)?,
             rows,
@@ -369,7 +362,7 @@ impl<'a> Tracer<'a> {
         let source = Source::online(self.session, now_ms)?;
         let (rows, more) = self.changed_rows(&source)?;
         let places = self.places(&source, &rows, flush)?;
-        let note = page::concurrent_note(self.logs.concurrent(&source, id)?);
+        let note = self.logs.concurrent(&source, Some(id))?.note();
         Ok(Some(Transaction { id: id.to_string(), entries, note, rows, more, places }))
     }
 
@@ -460,27 +453,6 @@ impl<'a> Tracer<'a> {
         }
         Ok(places)
     }
-}
-
-/// The entries of a Region after this index, up to the last one that `source` has applied.
-///
-/// Followers can commit an entry before the leader has written it to its own log. It then waits,
-/// and later reads of `source` see a newer state.
-fn applied_since(source: &Source, region: u64, index: u64) -> Result<Vec<LogEntry>, CliError> {
-    // A Region that has left the store meanwhile has no log here.
-    let Some(applied) = source.progress.get(&region).and_then(|it| it.applied) else {
-        return Ok(Vec::new());
-    };
-    let from = Some(index.saturating_add(1));
-    let query = LogQuery { region: Some(region), from, to: Some(applied), limit: usize::MAX };
-    let began = Instant::now();
-    let mut entries = raft::log(source, &query)?.entries;
-    while entries.last().map_or(index, |entry| entry.index) < applied && began.elapsed() < OWN_LOG {
-        std::thread::sleep(OWN_LOG / 100);
-        let later = Source::online(session(source)?, source.read_at_ms)?;
-        entries = raft::log(&later, &query)?.entries;
-    }
-    Ok(entries)
 }
 
 /// The rows of a key, and that with the number of keys in its slot.

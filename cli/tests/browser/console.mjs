@@ -264,7 +264,7 @@ async function traceUnderLoad() {
   let sent = 0;
   for (let traces = 0; traces < 5; traces++) {
     await insist(() => trace(`SET load:{hot0} MINE${++sent}`), rows, /\S/);
-    const wanted = new RegExp(`"MINE${sent}"|changes of \\d+ concurrent commands`);
+    const wanted = new RegExp(`"MINE${sent}"|changes of (\\d+ )?concurrent commands`);
     assert.match(await rows.innerText(), wanted);
   }
 }

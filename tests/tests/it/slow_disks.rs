@@ -61,7 +61,7 @@ fn a_trace_that_waits_for_the_leaders_log_shows_no_later_write_as_its_own() {
     };
     repeating(rival, || {
         let write = cluster.neoctl("trace SET k mine").unwrap()["answer"]["write"].take();
-        let summary = write["rows"][0]["summary"].as_str().unwrap();
+        let summary = write["rows"][0]["summary"].to_string();
         assert!(summary.contains("mine") || write["note"].is_string(), "{write}");
     });
 }

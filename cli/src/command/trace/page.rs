@@ -4,6 +4,7 @@ use neokv_encoding::explain::{self, Explained};
 use neokv_encoding::slot::hash_tag;
 use neokv_inspect::resp;
 
+use super::transaction::Concurrent;
 use super::{Place, Traced, Transaction, Write};
 use crate::command::{changed_rows, joined};
 use crate::output::Answer;
@@ -100,11 +101,17 @@ impl Write {
     }
 }
 
-/// The warning that the rows are not only those of the traced command.
-pub(super) fn concurrent_note(commands: usize) -> Option<String> {
-    (commands > 0).then(|| {
-        format!("the output includes the changes of {commands} concurrent commands on these keys")
-    })
+impl Concurrent {
+    /// The warning that the rows are not only those of the traced command.
+    pub(super) fn note(&self) -> Option<String> {
+        match self.commands {
+            0 if self.is_exact => None,
+            0 => Some("the output may include the changes of concurrent commands".into()),
+            commands => Some(format!(
+                "the output includes the changes of {commands} concurrent commands on these keys"
+            )),
+        }
+    }
 }
 
 impl Transaction {

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use neokv_encoding::key::UserKey;
+use neokv_encoding::proto::WriteCommand;
 use neokv_encoding::spanning::TransactionId;
 use neokv_inspect::Source;
-use neokv_inspect::entry::LogEntry;
 use neokv_inspect::online::Session;
 use neokv_redis::command::spanning::Step;
 use serde::Serialize;
 
-use super::{LAST_ANSWER, applied_since};
+use super::{LAST_ANSWER, applied};
 use crate::command::raft::entry;
 use crate::command::time;
 use crate::error::CliError;
@@ -40,6 +40,13 @@ pub(super) struct Logs {
     /// The applied index of each of their Regions that has a replica on the store.
     applied: BTreeMap<u64, u64>,
     spans_regions: bool,
+}
+
+/// The commands that have named a command's keys, or flushed them, while it was traced.
+pub(super) struct Concurrent {
+    pub(super) commands: usize,
+    /// False if there may have been more, in entries that could not be read.
+    pub(super) is_exact: bool,
 }
 
 /// A step's place in the protocol, and what it does.
@@ -101,39 +108,43 @@ impl Logs {
         steps.iter().rfind(has_all).or_else(|| steps.iter().rfind(has_any)).map(|it| it.id)
     }
 
-    /// How many commands that are no steps of this transaction have named its keys since.
-    pub(super) fn concurrent(&self, source: &Source, id: TransactionId) -> Result<usize, CliError> {
-        let entries = self.entries(source)?;
-        let commands = entries.iter().flat_map(|(_, it)| entry::commands(it));
-        let keys = commands.map(|command| match Step::parse(entry::words(command)) {
-            Some((other, _)) if other == id => Vec::new(),
-            Some((_, step)) => step.keys(),
-            None => entry::keys(command),
-        });
-        Ok(keys.filter(|keys| keys.iter().any(|key| self.keys.contains(key))).count())
+    /// The commands on its keys since, without the steps of its `own` transaction.
+    pub(super) fn concurrent(
+        &self,
+        source: &Source,
+        own: Option<TransactionId>,
+    ) -> Result<Concurrent, CliError> {
+        let is_other = |command: &&WriteCommand| {
+            Step::parse(entry::words(command)).is_none_or(|(id, _)| Some(id) != own)
+        };
+        let is_relevant =
+            |command: &&WriteCommand| self.keys.iter().any(|key| time::names(command, key));
+        // After a split or a merge, the writes of a key may be in another log.
+        let is_exact = Logs::of(source, self.keys.clone()).applied.keys().eq(self.applied.keys());
+        let mut concurrent = Concurrent { commands: 0, is_exact };
+        for (&region, &before) in &self.applied {
+            let log = applied::since(source, region, before)?;
+            let commands = log.entries.iter().flat_map(entry::commands);
+            concurrent.commands += commands.filter(is_other).filter(is_relevant).count();
+            concurrent.is_exact &= log.is_whole;
+        }
+        Ok(concurrent)
     }
 
     /// The steps of all transactions that the store has applied since.
     fn steps(&self, source: &Source) -> Result<Vec<Logged>, CliError> {
         let mut steps = Vec::new();
-        for (region, it) in self.entries(source)? {
-            steps.extend(entry::commands(&it).iter().map(entry::words).filter_map(|words| {
-                let (id, step) = Step::parse(words)?;
-                let name = String::from_utf8_lossy(words.first()?).to_uppercase();
-                let what = role(&step).1;
-                Some(Logged { region, index: Number(it.index), name, what, id, step })
-            }));
+        for (&region, &before) in &self.applied {
+            for it in applied::since(source, region, before)?.entries {
+                steps.extend(entry::commands(&it).iter().map(entry::words).filter_map(|words| {
+                    let (id, step) = Step::parse(words)?;
+                    let name = String::from_utf8_lossy(words.first()?).to_uppercase();
+                    let what = role(&step).1;
+                    let region = Number(region);
+                    Some(Logged { region, index: Number(it.index), name, what, id, step })
+                }));
+            }
         }
         Ok(steps)
-    }
-
-    /// The entries that the store has applied since, each with its Region.
-    fn entries(&self, source: &Source) -> Result<Vec<(Number, LogEntry)>, CliError> {
-        let mut entries = Vec::new();
-        for (&region, before) in &self.applied {
-            let log = applied_since(source, region, *before)?;
-            entries.extend(log.into_iter().map(|it| (Number(region), it)));
-        }
-        Ok(entries)
     }
 }
