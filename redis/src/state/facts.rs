@@ -57,7 +57,7 @@ pub struct NamespaceFacts {
 pub struct StoredFacts {
     /// How many.
     pub bytes: u64,
-    /// False if some keys were not measured yet.
+    /// False if some keys were not measured yet, or another store's report is old.
     pub is_complete: bool,
     /// The namespace's limit; 0 for none.
     pub limit: u64,

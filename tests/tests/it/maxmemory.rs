@@ -171,7 +171,7 @@ fn the_metrics_of_every_store_show_each_namespace_of_the_whole_cluster() {
 }
 
 #[test]
-fn the_last_report_of_a_silent_leader_is_an_estimate() {
+fn the_last_report_of_an_unreachable_leader_is_an_estimate() {
     let cluster = Cluster::start(Options { stores: 4, ..Options::default() }).unwrap();
     cluster.wait_until_whole().unwrap();
     cluster.client().insist(&["SET", "job", "1"]).unwrap();

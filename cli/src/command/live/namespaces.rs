@@ -72,7 +72,7 @@ pub(super) struct Namespaces {
     namespaces: Vec<NamespaceView>,
     /// Namespace 0, if it has no record among those and a store has told its bytes.
     default: Option<NamespaceView>,
-    /// Whether the stores are still measuring, so that the stored bytes are estimates.
+    /// Whether a store is still measuring or is unreachable, so that the stored bytes are estimates.
     is_estimate: bool,
 }
 
@@ -129,7 +129,7 @@ impl Answer for Namespaces {
             table(&rows, page);
         }
         if self.is_estimate {
-            page.dim("The stores are still measuring, so the stored bytes are estimates.");
+            page.dim("The stored bytes are estimates: a store is still measuring, or unreachable.");
         }
     }
 

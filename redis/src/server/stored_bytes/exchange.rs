@@ -21,8 +21,8 @@ use crate::state::slots::SlotSet;
 const INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// For this long a replica without a leader, or a store's last report, still counts as current. That
-/// covers a failover.
+/// For this long a replica without a leader, or a store's last report, still counts as current.
+/// That covers a failover.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
 
 /// Runs until the census is no longer wanted.
@@ -43,9 +43,8 @@ pub(super) async fn while_wanted(context: &Context) {
                 }
             }
         }
-        for (store, _) in last_reports.extract_if(.., |_, at| at.elapsed() >= MAX_SILENCE) {
-            maxmemory.census.lock().outdate(store);
-        }
+        last_reports.retain(|_, at| at.elapsed() < MAX_SILENCE);
+        maxmemory.census.lock().outdate(|store| !last_reports.contains_key(&store));
         let is_urgent = maxmemory.has_limits() || !maxmemory.census.lock().has_all_reports();
         let mut pause =
             std::pin::pin!(tokio::time::sleep(if is_urgent { INTERVAL } else { IDLE_INTERVAL }));

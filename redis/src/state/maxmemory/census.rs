@@ -212,10 +212,11 @@ impl Census {
         self.recount();
     }
 
-    /// Marks a store's report as out of date. Its bytes still count, so that limits hold.
-    pub(crate) fn outdate(&mut self, store: u64) {
-        if let Some(report) = self.reports.get_mut(&store) {
-            report.is_complete = false;
+    /// Marks the reports of the stores that `is_old` names as estimates. Their bytes still count,
+    /// so that limits hold.
+    pub(crate) fn outdate(&mut self, is_old: impl Fn(u64) -> bool) {
+        for (store, report) in &mut self.reports {
+            report.is_complete &= !is_old(*store);
         }
     }
 
@@ -312,7 +313,7 @@ impl Census {
         Arc::clone(&self.by_owner.entry(owner).or_default().total)
     }
 
-    /// The bytes of a namespace in the whole cluster, and whether all its keys were measured.
+    /// The bytes of a namespace in the whole cluster, and whether they are complete and recent.
     pub(crate) fn total(&self, owner: u32) -> (Bytes, bool) {
         let usage = self.by_owner.get(&owner);
         let mut bytes = usage.map(|usage| usage.bytes_in(&self.local)).unwrap_or_default();

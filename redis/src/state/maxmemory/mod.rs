@@ -224,6 +224,7 @@ impl Maxmemory {
     /// Starts or stops following writes. No write may be in progress.
     pub(crate) fn set_active(&self, is_active: bool) {
         self.census.lock().forget(&SlotSet::all(), |_| true);
+        self.census.lock().outdate(|_| true);
         self.is_active.store(is_active, Ordering::Relaxed);
     }
 
