@@ -72,7 +72,7 @@ pub(super) struct Namespaces {
     namespaces: Vec<NamespaceView>,
     /// Namespace 0, if it has no record among those and a store has told its bytes.
     default: Option<NamespaceView>,
-    /// Whether a store is still measuring or is unreachable, so that the stored bytes are estimates.
+    /// Whether the stored bytes are estimates, because a store is measuring or unreachable.
     is_estimate: bool,
 }
 
