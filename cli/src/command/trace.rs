@@ -272,10 +272,10 @@ impl Request {
         if let Some(tracer) = tracer.filter(|_| reply.moved.is_none()) {
             // Whoever sees an error must not think that the write was not made.
             let sent = format!("the command was sent; the reply was {}", reply.text);
-            let found = tracer.finish(traced.store, self.flush, environment.now_ms);
+            let found = tracer.finish(&reply, traced.store, self.flush, environment.now_ms);
             traced.write = found.inspect_err(|_| environment.note(&sent))?;
             if traced.write.is_none() {
-                let found = tracer.transaction(self.flush, environment.now_ms);
+                let found = tracer.transaction(&reply, self.flush, environment.now_ms);
                 traced.transaction = found.inspect_err(|_| environment.note(&sent))?;
             }
         }
@@ -326,7 +326,13 @@ impl<'a> Tracer<'a> {
     }
 
     /// Looks what the write has left; `None` if it is not in the log.
-    fn finish(&self, store: Number, flush: bool, now_ms: u64) -> Result<Option<Write>, CliError> {
+    fn finish(
+        &self,
+        reply: &Reply,
+        store: Number,
+        flush: bool,
+        now_ms: u64,
+    ) -> Result<Option<Write>, CliError> {
         let source = Source::online(self.session, now_ms)?;
         let region = self.region.id;
         // The rows come first: a wait for the log moves the session on to a later state.
@@ -346,7 +352,7 @@ impl<'a> Tracer<'a> {
             ),
             commands: entry::commands(own).len(),
             concurrent: concurrent.commands,
-            note: concurrent.note(),
+            note: concurrent.note(reply, &rows),
             steps,
             places: self.places(&source, &rows, flush)?,
             rows,
@@ -355,14 +361,19 @@ impl<'a> Tracer<'a> {
     }
 
     /// The same for a command that has run across Regions.
-    fn transaction(&self, flush: bool, now_ms: u64) -> Result<Option<Transaction>, CliError> {
+    fn transaction(
+        &self,
+        reply: &Reply,
+        flush: bool,
+        now_ms: u64,
+    ) -> Result<Option<Transaction>, CliError> {
         let Some((id, entries)) = self.logs.transaction(self.session, now_ms)? else {
             return Ok(None);
         };
         let source = Source::online(self.session, now_ms)?;
         let (rows, more) = self.changed_rows(&source)?;
         let places = self.places(&source, &rows, flush)?;
-        let note = self.logs.concurrent(&source, Some(id))?.note();
+        let note = self.logs.concurrent(&source, Some(id))?.note(reply, &rows);
         Ok(Some(Transaction { id: id.to_string(), entries, note, rows, more, places }))
     }
 

@@ -5,7 +5,7 @@ use neokv_encoding::slot::hash_tag;
 use neokv_inspect::resp;
 
 use super::transaction::Concurrent;
-use super::{Place, Traced, Transaction, Write};
+use super::{ChangedRow, Place, Reply, Traced, Transaction, Write};
 use crate::command::{changed_rows, joined};
 use crate::output::Answer;
 use crate::output::region::PeerView;
@@ -103,9 +103,11 @@ impl Write {
 
 impl Concurrent {
     /// The warning that the rows are not only those of the traced command.
-    pub(super) fn note(&self) -> Option<String> {
+    pub(super) fn note(&self, reply: &Reply, rows: &[ChangedRow]) -> Option<String> {
+        // A command that failed may have logged nothing. What was found is then another client's.
+        let may_be_foreign = reply.is_error && !rows.is_empty();
         match self.commands {
-            0 if self.is_exact => None,
+            0 if self.is_exact && !may_be_foreign => None,
             0 => Some("the output may include the changes of concurrent commands".into()),
             commands => Some(format!(
                 "the output includes the changes of {commands} concurrent commands on these keys"
