@@ -1,4 +1,11 @@
 //! Data larger than memory on a disk that takes time, beside Kvrocks.
+//!
+//! A preloaded library delays each read of an SST file by 0.5 ms, unless it continues the last one
+//! within 256 KiB, and each sync by twice that. It does not limit the requests per second.
+//! `--disk-latency 0` uses the real disk, and keeps files out of the page cache.
+//!
+//! 50 clients choose uniformly from 1,200,000 strings of 500 bytes and 300,000 hashes of ten
+//! 100-byte fields. Such a hash would take 1,060 bytes packed, so NeoKV stores it in subkey rows.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,5 +1,10 @@
 //! Loading four times as much data as the server may keep in memory, beside Kvrocks: the rate, the
 //! bytes written to the disk, and the memory used.
+//!
+//! Four clients send `MSET`s of 500 consecutive keys to a new server in each round. Kvrocks runs
+//! with `rocksdb.write_options.sync yes` and `rocksdb.block_cache_size 256`. The page cache is not
+//! limited. Bytes written are `write_bytes` of `/proc/PID/io`, once the server has stopped writing
+//! or 30 s after the last reply. Peak memory is the largest `VmHWM` of all rounds.
 
 use std::io;
 

@@ -1,5 +1,16 @@
 //! Queues, which remove what they add: whether the removed elements cost anything later, and what
 //! blocked consumers cost a producer.
+//!
+//! `queue`: a sorted set, a list and a stream each hold 1,000 jobs. They run at the same time, each
+//! on its own server, with 8 clients that add a job to the tail and remove one from the head. The
+//! result is the last minute's rate against the first's.
+//!
+//! `drain`: one client empties a sorted set of 8,000 members with `ZPOPMIN`. The result is its time
+//! against that for 800.
+//!
+//! `waiters`: 500 consumers block in `XREADGROUP`, with `COUNT 1` or `COUNT 1000`. The result is
+//! the time from sending a `MULTI` of 1,000 `XADD`s until the entries are delivered, against Redis
+//! with `appendfsync always`.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};

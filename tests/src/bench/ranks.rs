@@ -3,6 +3,9 @@
 //! It asks for random ranks in the middle half of a set, counts half of the set, and checks every
 //! reply. It first repeats each query until its latency is steady and within ten times that of
 //! `ZSCORE`, for at most 30 s, and prints how long that took.
+//!
+//! One client sends `ZRANK`, `ZCOUNT`, `ZLEXCOUNT` and `ZRANGE` after a restart. The results are
+//! the median latency on the larger set against the smaller, and against `ZSCORE`.
 
 use std::io;
 use std::time::{Duration, Instant};

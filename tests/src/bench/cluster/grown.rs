@@ -1,4 +1,7 @@
 //! SET on a default cluster that has grown to 10 GB, against the same data in one Region.
+//!
+//! It loads 10 GB times the scale into one Region, and measures with splits off, then on. Each
+//! store has `--memory 2gb`.
 
 use std::io;
 use std::time::{Duration, Instant};
