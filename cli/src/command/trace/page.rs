@@ -177,3 +177,33 @@ fn part(heading: &str, page: &mut Page) {
 fn milliseconds(microseconds: u64) -> String {
     format!("{}.{:03} ms", microseconds / 1000, microseconds % 1000)
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use neokv_encoding::family::Family;
+    use neokv_inspect::key_diff::Change;
+    use neokv_inspect::key_dump::KeyRow;
+
+    use super::{ChangedRow, Concurrent, Reply};
+
+    fn reply(is_error: bool) -> Reply {
+        Reply { text: String::new(), is_error, microseconds: 0, moved: None, is_unserved: false }
+    }
+
+    #[test]
+    fn rows_that_may_be_another_clients_get_a_note() {
+        let row = KeyRow::new(Family::Metadata, Bytes::new(), Bytes::new());
+        let rows = [ChangedRow::from((Change::Deleted, row))];
+        let alone = Concurrent { commands: 0, is_exact: true };
+        assert_eq!(alone.note(&reply(false), &rows), None);
+        assert_eq!(alone.note(&reply(true), &[]), None);
+        assert!(alone.note(&reply(true), &rows).unwrap().contains("may include"));
+
+        let unknown = Concurrent { commands: 0, is_exact: false };
+        assert!(unknown.note(&reply(false), &rows).unwrap().contains("may include"));
+
+        let two = Concurrent { commands: 2, is_exact: true };
+        assert!(two.note(&reply(false), &rows).unwrap().contains("of 2 concurrent commands"));
+    }
+}
