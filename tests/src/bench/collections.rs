@@ -1,9 +1,9 @@
 //! Small collections, a script and BullMQ, beside Valkey and Kvrocks. All data is in memory, and
 //! every server syncs before it replies.
 //!
-//! 50 clients send pipelines of 16 to 20,000 keys of each type. A hash has 10 fields, and the
-//! others have 20 elements, of which `ZREVRANGE` reads 10. NeoKV packs them into their records; `--
-//! --packed-bytes 0` measures them in subkey rows.
+//! There are 20,000 keys of each type, and 50 clients with pipelines of 16. A hash has 10 fields,
+//! and the others have 20 elements, of which `ZREVRANGE` reads 10. NeoKV packs them into their
+//! records; `-- --packed-bytes 0` measures them in subkey rows.
 //!
 //! The rate limiter is a script of `ZREMRANGEBYSCORE`, `ZADD`, `EXPIRE` and `ZCARD`. BullMQ runs
 //! 10,000 jobs.
