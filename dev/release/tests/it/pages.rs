@@ -18,10 +18,7 @@ pub fn files(folder: &str, endings: &[&str]) -> Vec<(String, String)> {
         let name = entry.file_name().to_string_lossy().into_owned();
         let path = format!("{folder}{name}");
         if entry.file_type().unwrap().is_dir() {
-            // The pages of patched crates are not ours.
-            if !name.starts_with('.')
-                && !["target", "dist", "base2histogram"].contains(&name.as_str())
-            {
+            if !name.starts_with('.') && !["target", "dist"].contains(&name.as_str()) {
                 found.extend(files(&format!("{path}/"), endings));
             }
         } else if endings.iter().any(|ending| name.ends_with(ending)) {
