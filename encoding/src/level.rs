@@ -124,6 +124,9 @@ pub const WHOLE_EPOCHS: u32 = 9;
 /// From this level on, there are Bloom filters.
 pub const BLOOM: u32 = 9;
 
+/// From this level on, apply limits the work of a request that reads much and writes little.
+pub const WORK_LIMIT: u32 = 10;
+
 /// From this level on, stores tell each other their stored bytes, and leaders evict keys.
 pub const EVICTION: u32 = 9;
 
