@@ -144,6 +144,11 @@ impl Filter {
         self.possible_sub_filters().take_while(move |it| it.index == 0 || it.items_before < items)
     }
 
+    /// How many sub-filters it has once it has taken this many new items, or is full.
+    pub fn sub_filters_after(&self, new_items: u64) -> usize {
+        Filter { items: self.items.saturating_add(new_items), ..*self }.sub_filters().count()
+    }
+
     /// Counts a new item, and returns the sub-filter that takes it. `None` if the filter is full.
     pub fn count_item(&mut self) -> Option<SubFilter> {
         let items = self.items;
