@@ -83,6 +83,9 @@ pub const JOURNAL: u32 = 6;
 /// From this level on, there are the write commands and options that Redis 8.2 and 8.4 added.
 pub const REDIS_8: u32 = 7;
 
+/// From this level on, RESTORE takes the payloads of Redis 8.10.
+pub const REDIS_8_10_PAYLOADS: u32 = 10;
+
 /// From this level on, the timestamp of a journal record has a random counter.
 pub const JOURNAL_HISTORY: u32 = 7;
 
