@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use neokv_encoding::catalog::Catalog;
-use neokv_encoding::level::BINDING_CHANGES;
 use neokv_inspect::online::Session;
 use neokv_meta::api;
 use neokv_meta::api::change_request::Change;
@@ -318,7 +317,7 @@ impl Cluster {
 
     /// Waits until every change of a namespace so far binds all stores.
     pub(crate) fn wait_until_binding(&self, known: &ClusterModel) -> Result<(), CliError> {
-        let Some(cluster) = known.id_from_level(BINDING_CHANGES) else { return Ok(()) };
+        let Some(cluster) = known.id() else { return Ok(()) };
         let waiting = self.client.wait_until_binding(cluster, None, Vec::new());
         self.call("Propagation", waiting).map_err(|why| CliError::Transfer {
             code: &Code::UNCONFIRMED,

@@ -130,7 +130,7 @@ def upgrade_and_roll_back_without_an_error(it: Release) -> None:
         it.client.check(errors=False)
         seen.append(versions(it))
     assert seen[0] == seen[2] != seen[1] == seen[3] and len(seen[1]) == 1, seen
-    it.neoctl("meta level 9 -w --yes")
+    it.neoctl("meta level 10 -w --yes")
 
 
 def a_drain_gives_no_error(it: Release) -> None:

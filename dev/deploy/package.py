@@ -35,11 +35,11 @@ def install_the_previous_release(lab: Path) -> Server:
     machine, outside = Machine(lab, 1, "systemd"), Machine(lab, 9, "containers")
     machine.run("apt install ./previous/dist/*.deb")
     configure(machine, "bind", '["0.0.0.0"]')
-    # The client outside has no password. The previous release ignores this variable.
+    # The client outside has no password.
     machine.write("/etc/systemd/system/neokv.service.d/open.conf",
                   "[Service]\nEnvironment=NEOKV_PROTECTED_MODE=no\n")
     machine.run("systemctl daemon-reload")
-    configure(machine, "format-level", "8")
+    configure(machine, "format-level", "9")
     configure(machine, "journal-retention", '"1d"')
     machine.run("systemctl enable --now neokv")
     machine.until("redis-cli -p 16379 PING", "PONG")
@@ -199,7 +199,7 @@ def roll_back_and_upgrade_the_cluster(it: Cluster) -> None:
     for machine in it.machines:
         upgrade(machine)
     restart_each(it, "neometa", "neostore")
-    it.first.until("neoctl meta level 9 -w --yes")
+    it.first.until("neoctl meta level 10 -w --yes")
     it.client.check(errors=False)
 
 

@@ -29,15 +29,16 @@
 //! | | partial results of aggregations |
 //! | | reads and messages among forwarded writes; an entry of an old epoch has no effect at all |
 //! | | Bloom filters, limits on stored bytes, and eviction |
+//! | 10 | typed forms of the requests of tools, and of the conflict of a search |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
 
 /// The lowest level at which this release serves clients: the highest of the previous release.
-pub const FLOOR: u32 = 8;
+pub const FLOOR: u32 = 9;
 
 /// The highest level that this release supports.
-pub const MAX: u32 = 9;
+pub const MAX: u32 = 10;
 
 /// From this level on, the clock of a Region can be rewound ([`crate::hlc`]).
 pub const CLOCK_REWIND: u32 = 3;
@@ -98,28 +99,11 @@ pub const SPANNING: u32 = 7;
 /// From this level on, small collections are packed into their records.
 pub const PACKED: u32 = 8;
 
-/// From this level on, a store sends the groups or the first rows of an aggregation, not all rows.
-pub const PARTIAL_AGGREGATES: u32 = 9;
+/// From this level on, a cluster without a split size has the automatic one.
+pub const AUTOMATIC_SPLIT_SIZE: u32 = 8;
 
 /// From this level on, sets and hashes may have rank indexes, and SPOP draws by rank.
 pub const UNIFORM_DRAWS: u32 = 9;
-
-/// From this level on, every store reports which catalog and namespaces it has, and renews both
-/// from other stores. So a change can wait until it binds all of them.
-pub const BINDING_CHANGES: u32 = 9;
-
-/// From this level on, a search sees all Regions at one instant, and a move waits for the backfill.
-pub const SEARCH_PINS: u32 = 9;
-
-/// From this level on, every store knows the aliases of search indexes, keeps the former schema of
-/// an altered one, and lists tags.
-pub const SEARCH_CHANGES: u32 = 9;
-
-/// From this level on, every store reads FILTER, SCORE_FIELD and SKIPINITIALSCAN in an index.
-pub const INDEX_OPTIONS: u32 = 9;
-
-/// From this level on, a leader takes the reads and messages of a pipeline with its writes.
-pub const JOINED_READS: u32 = 9;
 
 /// From this level on, no command takes effect in an entry that was made for another epoch.
 pub const WHOLE_EPOCHS: u32 = 9;
@@ -127,11 +111,15 @@ pub const WHOLE_EPOCHS: u32 = 9;
 /// From this level on, there are Bloom filters.
 pub const BLOOM: u32 = 9;
 
+/// From this level on, leaders evict keys.
+pub const EVICTION: u32 = 9;
+
 /// From this level on, apply limits the work of a request that reads much and writes little.
 pub const WORK_LIMIT: u32 = 10;
 
-/// From this level on, stores tell each other their stored bytes, and leaders evict keys.
-pub const EVICTION: u32 = 9;
+/// From this level on, requests of tools, their refusals and the conflict of a search travel as
+/// types. Before it they are known by a name or a text.
+pub const TYPED_OUTCOMES: u32 = 10;
 
 /// What `--version` prints after a program's name.
 pub fn version() -> String {

@@ -264,13 +264,13 @@ impl Settings {
     pub fn of(self, cluster: &proto::Cluster) -> Settings {
         let wide = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         let given = |number: u32| (number != 0).then(|| wide(number));
-        let has_floor = level::of_field(cluster.level) >= level::FLOOR;
+        let active = level::of_field(cluster.level);
         let reshaping = Reshaping {
-            is_supported: has_floor,
+            is_supported: active >= level::FLOOR,
             splits: !cluster.no_split,
             merges: !cluster.no_merge,
             split_size: match cluster.split_size {
-                0 if !has_floor => self.reshaping.split_size,
+                0 if active < level::AUTOMATIC_SPLIT_SIZE => self.reshaping.split_size,
                 size => size,
             },
             min_regions: given(cluster.min_regions).unwrap_or(wide(cluster.initial_regions)),

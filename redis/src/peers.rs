@@ -204,12 +204,6 @@ impl Peers {
         others.filter(|(_, is_up)| *is_up).map(|(store, _)| store).collect()
     }
 
-    /// The number of stores in the routes, normally with this one; 0 before there are routes.
-    pub(crate) fn stores(&self) -> usize {
-        let topology = self.cluster.as_ref().and_then(|cluster| cluster.topology.upgrade());
-        topology.map_or(0, |topology| topology.nodes().len())
-    }
-
     /// As [`Peers::ask`], but to exactly these stores.
     pub(crate) fn ask_each(
         &self,

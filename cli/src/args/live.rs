@@ -155,7 +155,7 @@ Examples:
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl --meta 10.0.0.1:8010 meta level
-  neoctl --meta 10.0.0.1:8010 meta level 9 --dry-run")]
+  neoctl --meta 10.0.0.1:8010 meta level 10 --dry-run")]
     Level {
         /// New format level
         #[arg(value_name = "LEVEL")]

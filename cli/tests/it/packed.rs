@@ -79,5 +79,5 @@ fn a_cluster_below_the_level_of_a_backup_refuses_it() {
     real.json(&format!("backup create {location}"));
     let live = Live::at_level(level::MAX - 1);
     let (exit, _, stderr) = run_live(&format!("{META}restore {location} --write"), &live);
-    assert!(exit != 0 && stderr.contains("the cluster is at format level 8"), "{stderr}");
+    assert!(exit != 0 && stderr.contains("the cluster is at format level 9"), "{stderr}");
 }

@@ -28,8 +28,7 @@ pub enum Unconfirmed {
 
 impl Client {
     /// Waits until no store serves without this version of the catalog, or without the newest. The
-    /// stores in `confirmed` are known to have synced it. Needs
-    /// [`BINDING_CHANGES`](neokv_encoding::level::BINDING_CHANGES).
+    /// stores in `confirmed` are known to have synced it.
     ///
     /// # Errors
     ///

@@ -118,7 +118,7 @@ options! {
         "Store labels to spread replicas across, largest failure domain first, such as \
          `zone,rack`. Used only when the cluster is bootstrapped";
     format_level: u32 = "format-level", STORAGE, Value, "N", level::MAX,
-        "On-disk format level of a new cluster. 8 lets stores of the previous release join. For a \
+        "On-disk format level of a new cluster. 9 lets stores of the previous release join. For a \
          running cluster, use `neoctl meta level`";
     max_clock_offset: u64 = "max-clock-offset", CLUSTER, Value, "TIME", "5000",
         "Maximum offset between this machine's clock and those of the other meta servers, in \

@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn a_change_needs_the_level_and_the_right_cluster() {
-        for (id, level, refusal) in [(7, 7, "reach level 8"), (8, 8, "another cluster")] {
+        for (id, level, refusal) in [(7, 8, "reach level 9"), (8, 9, "another cluster")] {
             let outcome = decide(&mut cluster(level), |it| replace(it, id, Catalog::default(), 0));
             assert!(outcome.unwrap_err().contains(refusal));
         }

@@ -54,8 +54,9 @@ pub fn raise(draft: &mut Draft<'_>, to: u32, obstacles: &[String]) -> Result<(),
     Ok(())
 }
 
-/// Like [`raise`], to [`level::FLOOR`]. A cluster without a split size keeps `split_size`, which it
-/// has had so far: the automatic size would merge its Regions, and an upgrade should move no data.
+/// Like [`raise`], to [`level::FLOOR`]. A cluster from before [`level::AUTOMATIC_SPLIT_SIZE`] without
+/// a split size keeps `split_size`, which it has had so far: the automatic size would merge its
+/// Regions, and an upgrade should move no data.
 ///
 /// # Errors
 ///
@@ -65,11 +66,13 @@ pub(crate) fn raise_to_floor(
     obstacles: &[String],
     split_size: u64,
 ) -> Result<(), Refusal> {
-    if target(draft.records()) >= level::FLOOR {
+    let before = target(draft.records());
+    if before >= level::FLOOR {
         return Ok(());
     }
     raise(draft, level::FLOOR, obstacles)?;
-    if let Some(Kind::Cluster(cluster)) = draft.outcome(Name::Cluster)
+    if before < level::AUTOMATIC_SPLIT_SIZE
+        && let Some(Kind::Cluster(cluster)) = draft.outcome(Name::Cluster)
         && cluster.split_size == 0
     {
         draft.put(Name::Cluster, Kind::Cluster(proto::Cluster { split_size, ..cluster.clone() }));

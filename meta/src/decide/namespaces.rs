@@ -6,11 +6,10 @@
 use std::ops::Range;
 
 use neokv_encoding::eviction::Policy;
-use neokv_encoding::level;
 use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
 
-use super::{Refusal, catalog, levels, restore};
+use super::{Refusal, catalog, restore};
 use crate::records::Draft;
 
 /// Bytes of a SHA-256 sum.
@@ -47,7 +46,7 @@ pub fn put(draft: &mut Draft<'_>, id: u32, mut namespace: proto::Namespace) -> R
         namespace.token_sha256 =
             known.map(|(_, known)| known.token_sha256.clone()).unwrap_or_default();
     }
-    check_maxmemory(draft, id, &namespace)?;
+    check_maxmemory(id, &namespace)?;
     let name = &namespace.name;
     if name.is_empty() || name.len() > LONGEST_NAME || name.chars().any(char::is_control) {
         return Err(format!("a namespace name must be 1 to {LONGEST_NAME} printable bytes"));
@@ -69,11 +68,7 @@ pub fn put(draft: &mut Draft<'_>, id: u32, mut namespace: proto::Namespace) -> R
     Ok(())
 }
 
-fn check_maxmemory(
-    draft: &Draft<'_>,
-    id: u32,
-    namespace: &proto::Namespace,
-) -> Result<(), Refusal> {
+fn check_maxmemory(id: u32, namespace: &proto::Namespace) -> Result<(), Refusal> {
     let policy = &namespace.maxmemory_policy;
     if namespace.maxmemory == 0 && policy.is_empty() {
         return Ok(());
@@ -82,11 +77,6 @@ fn check_maxmemory(
         return Err("set the limit of namespace 0 with CONFIG SET maxmemory, or with the option \
                     --maxmemory of the stores"
             .into());
-    }
-    // The preflight of a restore decides on a copy without the cluster's record.
-    let has_level = draft.records().cluster().is_some();
-    if has_level && levels::active(draft.records()) < level::EVICTION {
-        return Err(format!("maxmemory and its policy require format level {}", level::EVICTION));
     }
     if !policy.is_empty() && Policy::from_name(policy).is_none() {
         return Err(format!("{policy:?} is not a maxmemory policy"));

@@ -189,7 +189,7 @@ impl MetaService {
         let Lead { routes, reports, term, .. } = &mut *lead;
         routes.update(&records, reports, *term, &up);
         Ok(api::HeartbeatReply {
-            routes: routes.news(&request.routes_version, request.takes_route_changes),
+            routes: routes.news(&request.routes_version),
             errands: lead.errands.get(&id).cloned().unwrap_or_default(),
             namespaces,
             notice: Some(self.notice(&records)),

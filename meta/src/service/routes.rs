@@ -47,12 +47,12 @@ impl RouteLog {
     }
 
     /// What a store lacks that has the routes of version `known`.
-    pub(super) fn news(&self, known: &str, takes_changes: bool) -> Option<api::Routes> {
+    pub(super) fn news(&self, known: &str) -> Option<api::Routes> {
         if known == self.head.version {
             return None;
         }
         let since = self.changes.iter().position(|(version, _)| version == known);
-        let Some(since) = since.filter(|_| takes_changes && !known.is_empty()) else {
+        let Some(since) = since.filter(|_| !known.is_empty()) else {
             let regions = self.regions.values().cloned().collect();
             return Some(api::Routes { regions, ..self.head.clone() });
         };
@@ -133,16 +133,16 @@ mod tests {
             let head = api::Routes { version: version.into(), ..Default::default() };
             log.replace(head, (1..).zip(leaders.iter().map(route)).collect());
         }
-        let news = |known, takes_changes| {
-            let news = log.news(known, takes_changes)?;
+        let news = |known| {
+            let news = log.news(known)?;
             let leaders: Vec<u64> = news.regions.iter().map(|route| route.leader).collect();
             Some((news.changes_since, leaders, news.removed))
         };
-        assert_eq!(news("c", true), None);
-        assert_eq!(news("b", true), Some(("b".into(), vec![], vec![3])));
-        assert_eq!(news("a", true), Some(("a".into(), vec![9], vec![3])));
-        for (known, takes_changes) in [("a", false), ("", true), ("unknown", true)] {
-            assert_eq!(news(known, takes_changes), Some((String::new(), vec![1, 9], vec![])));
+        assert_eq!(news("c"), None);
+        assert_eq!(news("b"), Some(("b".into(), vec![], vec![3])));
+        assert_eq!(news("a"), Some(("a".into(), vec![9], vec![3])));
+        for known in ["", "unknown"] {
+            assert_eq!(news(known), Some((String::new(), vec![1, 9], vec![])));
         }
     }
 }

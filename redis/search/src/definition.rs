@@ -174,8 +174,6 @@ pub struct Definition {
     /// The path of a document's own score.
     pub(crate) score_field: Option<String>,
     skips_initial_scan: bool,
-    /// Whether some of its fields follow SCHEMA ADD.
-    is_altered: bool,
     pub(crate) language: Algorithm,
     /// `None` stands for [`STOP_WORDS`].
     pub(crate) stop_words: Option<BTreeSet<Vec<u8>>>,
@@ -202,7 +200,6 @@ impl Definition {
             score: 1.0,
             score_field: None,
             skips_initial_scan: false,
-            is_altered: false,
             language: Algorithm::English,
             stop_words: None,
             hints: Vec::new(),
@@ -266,7 +263,7 @@ impl Definition {
                 break;
             }
             // `Definition::altered` puts these words before the fields that it adds.
-            self.is_altered |= words.eat_schema_add();
+            words.eat_schema_add();
         }
         Ok(())
     }
@@ -283,14 +280,6 @@ impl Definition {
     pub fn decode(bytes: &[u8]) -> Result<Definition> {
         let words = decode_strings(bytes)?.into_iter().map(Bytes::copy_from_slice);
         Definition::parse(&Vec::from_iter(words))
-    }
-
-    /// Whether it has an option that a store below format level 9 cannot decode.
-    pub fn needs_level_9(&self) -> bool {
-        self.filter.is_some()
-            || self.score_field.is_some()
-            || self.skips_initial_scan
-            || self.is_altered
     }
 
     /// Whether the index may lack the keys that were last written before it was created.

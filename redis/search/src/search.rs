@@ -116,8 +116,6 @@ pub struct Search {
     /// Only keys after this one are hits.
     pub(crate) after: Option<Bytes>,
     timeout: Option<Duration>,
-    /// Whether a store sends the rows of FT.AGGREGATE as they are.
-    pub(crate) sends_rows: bool,
     /// About how much memory its query takes.
     query_bytes: usize,
 }
@@ -140,7 +138,6 @@ impl Search {
             lists_keys: false,
             after: None,
             timeout: None,
-            sends_rows: false,
             query_bytes: 0,
         }
     }
@@ -176,12 +173,6 @@ impl Search {
             lists_keys: true,
             ..Search::new(Purpose::Search)
         }
-    }
-
-    /// Makes a store send the rows of FT.AGGREGATE, for a store that cannot merge anything else.
-    #[must_use]
-    pub fn sending_rows(self) -> Search {
-        Search { sends_rows: true, ..self }
     }
 
     /// Counts the search itself, for as long as the result is kept.

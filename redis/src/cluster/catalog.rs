@@ -18,7 +18,6 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use neokv_encoding::catalog::{Catalog, FILE};
-use neokv_encoding::level::BINDING_CHANGES;
 use neokv_encoding::raft::PeerRole;
 use neokv_meta::api;
 use neokv_meta::client::Client;
@@ -122,19 +121,8 @@ impl Keeper for MetaCatalog {
 
     fn wait_until_binding(&self, Distributed { version, confirmed }: Distributed) -> Kept<'_, ()> {
         Box::pin(async move {
-            let services = Arc::clone(&self.context()?.services);
-            if services.level.get() >= BINDING_CHANGES {
-                let waited = self.client.wait_until_binding(self.cluster, Some(version), confirmed);
-                return waited.await.map_err(|why| ChangeError::Unconfirmed(why.to_string()));
-            }
-            // Stores of earlier releases do not report their copies, so nobody waits for leases.
-            let count = confirmed.len();
-            let stores = services.peers.stores();
-            if count < stores.div_ceil(2) {
-                let why = format!("only {count} of {stores} stores have confirmed it");
-                return Err(ChangeError::Unconfirmed(why));
-            }
-            Ok(())
+            let waited = self.client.wait_until_binding(self.cluster, Some(version), confirmed);
+            waited.await.map_err(|why| ChangeError::Unconfirmed(why.to_string()))
         })
     }
 }
@@ -289,26 +277,18 @@ impl CatalogFollower {
     async fn ask_stores(&self) {
         let asked = Instant::now();
         let routes = self.routes.load();
-        // Until the routes have arrived, the level is not known.
+        // Until the routes have arrived, the other stores are not known.
         if routes.stores.is_empty() {
             return;
         }
         let here = self.context.store.id();
-        let is_binding = self.context.services.level.get() >= BINDING_CHANGES;
         let catalog_version = self.copy.current().version;
         let namespaces_version = self.namespaces.catalog_version();
-        let question = match is_binding {
-            true => Question::RenewLease(RenewLease {
-                store: here,
-                catalog_version,
-                namespaces_version,
-            }),
-            false => Question::CatalogAfter(catalog_version),
-        };
-        let all: BTreeSet<u64> = routes.stores.keys().copied().collect();
-        let voters = if is_binding { without_replaced(&routes) } else { all.clone() };
+        let question =
+            Question::RenewLease(RenewLease { store: here, catalog_version, namespaces_version });
+        let voters = without_replaced(&routes);
         // Also those that are down: without the meta servers, one that is back still counts so.
-        let others = all.into_iter().filter(|store| *store != here).collect();
+        let others = routes.stores.keys().copied().filter(|store| *store != here).collect();
         let mut answers = self.context.services.peers.answers(question.into(), others);
         let has_copies =
             self.copy.known().is_some() && self.context.schema.namespaces_copy().is_some();
@@ -319,7 +299,7 @@ impl CatalogFollower {
                 self.copy.confirm(asked);
             }
             let Some((store, answer)) = answers.next().await else { break };
-            if self.adopt(&answer, is_binding).await.is_some() {
+            if self.adopt(&answer).await.is_some() {
                 confirmed.insert(store);
             }
         }
@@ -329,12 +309,8 @@ impl CatalogFollower {
     }
 
     /// Adopts what another store has answered. `None` if the copies may still be older than its.
-    async fn adopt(&self, answer: &Response, is_renewal: bool) -> Option<()> {
-        let bytes = answer.data()?.clone();
-        let renewal = match is_renewal {
-            true => Renewal::decode(bytes).ok()?,
-            false => Renewal { catalog: Some(bytes), namespaces: None },
-        };
+    async fn adopt(&self, answer: &Response) -> Option<()> {
+        let renewal = Renewal::decode(answer.data()?.clone()).ok()?;
         // An empty catalog replaces none, and tells a store without one that there is no newer.
         self.copy.adopt(Catalog::from_bytes(&renewal.catalog.unwrap_or_default()).ok()?, None);
         let Some(bytes) = renewal.namespaces else { return Some(()) };

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use neokv_commands::command::documents::check_path;
 use neokv_encoding::catalog::{Catalog, INDEXES};
-use neokv_encoding::level::{INDEX_OPTIONS, SEARCH_CHANGES};
 use neokv_resp::Reply;
 use neokv_search::{Definition, KeyType, Search};
 
@@ -61,25 +60,21 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
             string("field").multiple(),
         ],
         categories: CATEGORY,
-        level: SEARCH_CHANGES,
         roles: &[UsesIndexes];
     "ft.aliasadd", 3, session!(add_alias), [Write DenyOom NoScript], "8.0.0", "O(1)",
         "Give a search index another name.",
         arguments: &[ALIAS, INDEX],
         categories: CATEGORY,
-        level: SEARCH_CHANGES,
         roles: &[UsesIndexes];
     "ft.aliasupdate", 3, session!(update_alias), [Write DenyOom NoScript], "8.0.0", "O(1)",
         "Move an alias to another search index atomically, or add it.",
         arguments: &[ALIAS, INDEX],
         categories: CATEGORY,
-        level: SEARCH_CHANGES,
         roles: &[UsesIndexes];
     "ft.aliasdel", 2, session!(delete_alias), [Write NoScript], "8.0.0", "O(1)",
         "Delete an alias of a search index.",
         arguments: &[ALIAS],
         categories: CATEGORY,
-        level: SEARCH_CHANGES,
         roles: &[UsesIndexes];
     "ft.aliaslist", 2, session!(list_aliases), [NoScript], "8.10.0", "O(N) for N aliases",
         "List the aliases of a search index.",
@@ -100,7 +95,6 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
         "List the different tags in a field of a search index.",
         arguments: &[INDEX, string("field")],
         categories: DANGEROUS,
-        level: SEARCH_CHANGES,
         roles: &[UsesIndexes, Searches];
     "ft.info", 2, session!(info), [NoScript], "8.0.0", "O(1)",
         "Describe a search index, and the progress of its backfill.",
@@ -141,12 +135,6 @@ fn create(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     check_available(cx)?;
     let name = new_name(args::get(args, 1)?)?;
     let definition = Definition::parse(args::rest(args, 2)).map_err(refusal)?;
-    if definition.needs_level_9() && cx.host.services().level.get() < INDEX_OPTIONS {
-        return Err(CommandError::custom(format!(
-            "ERR FILTER, SCORE_FIELD, SKIPINITIALSCAN and SCHEMA ADD need format level \
-             {INDEX_OPTIONS}; finish the upgrade with neoctl meta level"
-        )));
-    }
     check_paths(&definition)?;
     authorize(cx, args, &definition, true)?;
     let index = Arc::new(Listed::new(name, definition));

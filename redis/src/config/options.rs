@@ -356,7 +356,7 @@ options! {
          date.";
     format_level: usize = "format-level", Storage,
         Count { min: 0, max: neokv_encoding::level::MAX as u64 }, "0", "format-level",
-        "Highest on-disk format level to upgrade the data directory to. 8 keeps it readable by the \
+        "Highest on-disk format level to upgrade the data directory to. 9 keeps it readable by the \
          previous release; 0 uses the highest level that this release supports.";
     disk_reserve: u64 = "disk-reserve", Storage,
         Bytes { min: 0, max: 1024 * GIB }, "256mb", "disk-reserve",

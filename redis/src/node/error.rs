@@ -268,7 +268,7 @@ impl NodeError {
             NodeError::UnixSocket { .. } => SOCKET_PATH,
             NodeError::ForeignSave { .. } => IMPORT,
             NodeError::LevelTooLow(_) => {
-                "back up the directory, then remove --format-level; or stay on release 0.1.6"
+                "back up the directory, then remove --format-level; or stay on release 0.1.7"
             }
             NodeError::NotSaved => "see the log for the cause, then start the server and send SAVE",
             NodeError::Metrics(_) => "use a different --metrics-bind address, or omit the option",

@@ -68,7 +68,7 @@
 //! # The previous release
 //!
 //! `mixed-releases` runs once, before the other faults, and starts the cluster on the previous
-//! release, 0.1.6. It upgrades the meta servers and then the stores, and rolls one of each back and
+//! release, 0.1.7. It upgrades the meta servers and then the stores, and rolls one of each back and
 //! forward again. If this release has a new format level, it raises that, and checks that the old
 //! binaries are then rejected.
 //!

@@ -13,7 +13,7 @@ use super::sandbox;
 use crate::process::{Server, built_binary};
 
 /// Where `dev/scripts/previous-release` puts its programs, below the home directory.
-const PREVIOUS: &str = ".cache/neokv/releases/8b3cbfa";
+const PREVIOUS: &str = ".cache/neokv/releases/958e203";
 
 /// Overrides [`PREVIOUS`].
 static CHOSEN_PREVIOUS: OnceLock<PathBuf> = OnceLock::new();
@@ -57,7 +57,7 @@ pub enum Release {
 
 impl Release {
     /// The highest format level of the previous release.
-    pub const PREVIOUS_LEVEL: u32 = 8;
+    pub const PREVIOUS_LEVEL: u32 = 9;
 
     /// The folder with the programs of the previous release, if `make previous-release` has run.
     pub fn previous_folder() -> Option<PathBuf> {
@@ -87,8 +87,8 @@ impl Release {
         };
         let previous = Release::previous_folder().filter(|_| self == Release::Previous);
         let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        // In a sandbox, clients are on another machine. The previous release lacks the option.
-        if previous.is_none() && node.store().is_some() && !place.ip.is_loopback() {
+        // In a sandbox, clients are on another machine.
+        if node.store().is_some() && !place.ip.is_loopback() {
             arguments.push("--protected-mode=no");
         }
         let program = match previous {

@@ -91,16 +91,13 @@ fn users_outlast_the_meta_servers_while_a_majority_of_the_stores_runs() {
 
 #[test]
 fn the_first_change_on_a_restarted_store_is_acknowledged() {
-    // Below level 9, only the answers of the other stores count.
-    for metas in [&[][..], &["--format-level=8"]] {
-        let mut cluster = Scenario::with_meta(metas, &[]);
-        (0..3).for_each(|store| cluster.kill(store).unwrap());
-        // The first to start fails to reach the others.
-        (0..3).for_each(|store| cluster.restart(store).unwrap());
-        cluster.wait_until_whole().unwrap();
-        cluster.wait_for_heartbeat(0).unwrap();
-        check(&mut connect(&cluster, 0), &[("FT.CREATE books SCHEMA title TEXT", "OK")]);
-    }
+    let mut cluster = Scenario::with_meta(&[], &[]);
+    (0..3).for_each(|store| cluster.kill(store).unwrap());
+    // The first to start fails to reach the others.
+    (0..3).for_each(|store| cluster.restart(store).unwrap());
+    cluster.wait_until_whole().unwrap();
+    cluster.wait_for_heartbeat(0).unwrap();
+    check(&mut connect(&cluster, 0), &[("FT.CREATE books SCHEMA title TEXT", "OK")]);
 }
 
 #[test]

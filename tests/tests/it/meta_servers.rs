@@ -108,7 +108,7 @@ fn three_servers_survive_the_loss_of_any_one() {
 fn the_options_of_a_bootstrap_outlast_a_run_without_a_quorum() {
     let mut group = Group::new(Vec::new());
     for id in 1..=3 {
-        let options = ["--format-level=8", "--replicas=5", "--labels=zone", "--initial-regions=4"];
+        let options = ["--format-level=9", "--replicas=5", "--labels=zone", "--initial-regions=4"];
         group.start(id, &[&options[..], &["--bootstrap"]].concat());
         assert_eq!(group.stop(), [Some(0)]);
     }
@@ -116,7 +116,7 @@ fn the_options_of_a_bootstrap_outlast_a_run_without_a_quorum() {
     let describe = || group.client(None).describe().unwrap().cluster;
     until("the bootstrap", || describe().is_some());
     let cluster = describe().unwrap();
-    assert_eq!((cluster.level, cluster.replicas), (8, 5));
+    assert_eq!((cluster.level, cluster.replicas), (9, 5));
     assert_eq!(cluster.labels, ["zone"]);
     assert_eq!(cluster.initial_regions, 1, "a later option wins, even with its default value");
 }

@@ -260,21 +260,6 @@ fn aliases_belong_to_their_tenant_and_are_restored() {
     check(&mut connect(&target, 1), &[("FT.INFO a", UNKNOWN)]);
 }
 
-#[test]
-fn aliases_and_new_fields_need_format_level_9() {
-    let cluster = Scenario::with_meta(&["--format-level=8"], &[]);
-    for line in [
-        "FT.ALIASADD a i",
-        "FT.ALIASUPDATE a i",
-        "FT.ALIASDEL a",
-        "FT.ALTER i SCHEMA ADD n NUMERIC",
-        "FT.TAGVALS i t",
-    ] {
-        let reply = cluster.reply(0, line);
-        assert!(reply.contains("format level 9"), "{line}: {reply}");
-    }
-}
-
 /// Queues commands, and returns the reply to EXEC.
 fn transaction(client: &mut Connection, lines: &[&str]) -> String {
     check(client, &[("MULTI", "OK")]);

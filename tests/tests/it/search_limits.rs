@@ -141,7 +141,7 @@ fn large_searches_take_turns_and_one_that_can_never_fit_is_refused() {
 
 #[test]
 fn stores_that_share_the_regions_give_one_result_at_both_format_levels() {
-    for level in ["--format-level=8", "--format-level=9"] {
+    for level in ["--format-level=9", "--format-level=10"] {
         let cluster = Scenario::with_meta(&["--initial-regions=6", "--replicas=1", level], &[]);
         until("the index", || {
             let reply = cluster.reply(0, "FT.CREATE i SCHEMA g TAG SORTABLE n NUMERIC");

@@ -86,15 +86,13 @@ impl Stores {
         // Without them, keys that a token protects would be open to every client.
         let newest = copies.first();
         let newest = newest.ok_or_else(|| Failure::Retry("no store has the namespaces".into()))?;
-        let all = copies.iter().flat_map(|copy| &copy.namespaces);
-        let disputed = all.filter(|it| !copies.iter().all(|copy| copy.namespaces.contains(it)));
         let namespaces = newest.namespaces.iter().cloned();
         let cached = Cached {
             namespaces: namespaces
                 .map(|it| BackupNamespace { id: it.id, namespace: it.namespace })
                 .collect(),
             catalog: self.catalog()?,
-            disputed: disputed.map(|it| it.id).collect(),
+            disputed: disputed(&copies),
         };
         let restoring = copies.iter().map(|copy| copy.restoring.clone()).find(|it| !it.is_empty());
         // A replica count of 0 tells readers of the manifest that the settings are unknown.
@@ -151,6 +149,13 @@ fn read<M: Message + Default>(session: &Session, file: &str) -> Result<Option<M>
     })
 }
 
+/// The namespaces that some copy lacks, or has in another form.
+fn disputed(copies: &[Namespaces]) -> BTreeSet<u32> {
+    let all = copies.iter().flat_map(|copy| &copy.namespaces);
+    let differing = all.filter(|it| !copies.iter().all(|copy| copy.namespaces.contains(it)));
+    differing.map(|it| it.id).collect()
+}
+
 /// Orders copies by their version, `COUNT-REVISION`. The greatest has every namespace that was
 /// created or changed. A removal can lower the revision, so it may still have a removed one.
 fn recency(copy: &Namespaces) -> (u64, Reverse<usize>) {
@@ -161,6 +166,16 @@ fn recency(copy: &Namespaces) -> (u64, Reverse<usize>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_namespace_that_one_store_lacks_is_disputed() {
+        let copy = |ids: &[u32]| {
+            let known = |id: &u32| neokv_meta::api::KnownNamespace { id: *id, namespace: None };
+            Namespaces { namespaces: ids.iter().map(known).collect(), ..Default::default() }
+        };
+        assert_eq!(disputed(&[copy(&[3, 7]), copy(&[3, 7])]), BTreeSet::new());
+        assert_eq!(disputed(&[copy(&[3, 7]), copy(&[3]), copy(&[3, 7])]), [7].into());
+    }
 
     #[test]
     fn a_later_change_or_a_removal_makes_a_copy_newer() {

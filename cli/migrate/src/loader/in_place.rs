@@ -13,8 +13,8 @@ use crate::options::Options;
 pub(super) const UNCLAIMED: &str = "the target refuses IMPORTAPPLY or neoctl:import:*, so another \
     import of the same keys could go unnoticed; make sure that none is running";
 
-/// Parts of the errors of a user without the right, a lower format level and an earlier release.
-const REFUSALS: [&str; 3] = [": NOPERM ", "needs format level", "unknown command"];
+/// Part of the error of a user without the right.
+const NO_PERMISSION: &str = ": NOPERM ";
 
 impl Output<'_> {
     /// Takes `key` over from any other import. The result identifies the claim, if there is one.
@@ -43,7 +43,7 @@ impl Output<'_> {
         result: Result<T, MigrateError>,
     ) -> Result<Option<T>, MigrateError> {
         match result {
-            Err(MigrateError::Failed { why, .. }) if REFUSALS.iter().any(|it| why.contains(it)) => {
+            Err(MigrateError::Failed { why, .. }) if why.contains(NO_PERMISSION) => {
                 self.is_unclaimed = true;
                 Ok(None)
             }

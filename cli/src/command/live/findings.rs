@@ -243,11 +243,11 @@ mod tests {
         let ahead = found(|known| known.regions[1].clock_ahead_ms = MIN_REWIND_MS);
         assert!(ahead[0].starts_with("error: Region 8: the clock is "), "{ahead:?}");
         assert_eq!(
-            found(|known| known.supported_level = 9),
-            ["note: the cluster is at format level 8, but all servers support level 9"]
+            found(|known| known.supported_level = 10),
+            ["note: the cluster is at format level 9, but all servers support level 10"]
         );
-        let old = examine(|known| known.cluster.get_or_insert_default().level = 7);
-        assert_eq!(old[0].next, "neoctl meta level 8 -w");
+        let old = examine(|known| known.cluster.get_or_insert_default().level = 8);
+        assert_eq!(old[0].next, "neoctl meta level 9 -w");
     }
 
     #[test]

@@ -31,9 +31,8 @@ pub(super) fn examine(
         let mut own = locks::examine(&name, &session);
         // Anything worse is part of the health verdict.
         own.extend(disk_reads(&name, &session).filter(|it| it.severity == Severity::Note));
-        // A store of an earlier release does not describe its process.
         let asked = AskProcess { log_level: String::new(), with_details: true };
-        Some((id, own, session.process(asked).unwrap_or_default()))
+        Some((id, own, session.process(asked).ok()?))
     });
     let (mut found, mut configurations) = (Vec::new(), Vec::new());
     for (id, own, process) in answers.into_iter().flatten() {
@@ -61,7 +60,7 @@ fn differing_values(option: &str, configurations: &[(u64, toml::Table)]) -> Opti
             Some(toml::Value::Boolean(is_on)) => if *is_on { "yes" } else { "no" }.to_owned(),
             Some(toml::Value::String(text)) => format!("{text:?}"),
             Some(toml::Value::Integer(number)) => number.to_string(),
-            // A store of an earlier release may lack the option.
+            // The option is not set.
             _ => continue,
         };
         stores.entry(value).or_default().push(format!("store {id}"));

@@ -61,6 +61,13 @@ fn a_cluster_of_format_8_opens_whole() {
     }
 }
 
+#[test]
+fn a_cluster_of_format_9_opens_whole() {
+    if sandbox::test("stored_clusters::a_cluster_of_format_9_opens_whole") {
+        check_cluster("format-9-958e203-cluster");
+    }
+}
+
 /// Release 0.1.6 wrote it at level 3. Store 3 lacks a SPOP, which draws other members today, and a
 /// `SET IFEQ` that was refused then.
 #[test]
@@ -137,20 +144,20 @@ impl Sample {
         cluster
     }
 
-    /// A cluster of level 7 that says what it waits for, and that its release could still open.
+    /// A cluster of level 8 that says what it waits for, and that its release could still open.
     fn with_a_store_down() -> Sample {
-        let mut cluster = Sample::new("format-7-1deadd4-cluster");
+        let mut cluster = Sample::new("format-8-8b3cbfa-cluster");
         cluster.start("store-1");
         cluster.start("store-2");
         // The third directory has joined first.
-        let waits = "serve only from level 8: store 1 is unreachable; start or remove it";
+        let waits = "serve only from level 9: store 1 is unreachable; start or remove it";
         let is_told = |said: &str| said.contains(waits) && said.contains("waiting for the format");
         cluster.neoctl_until("doctor -o json", |_, said| is_told(said));
-        let refused = "must reach level 8 first";
+        let refused = "must reach level 9 first";
         cluster.neoctl_until("meta settings --split-size 2gb -w", |_, said| said.contains(refused));
         for store in &cluster.stores {
             until(|| store.log().contains("waiting for the format level"), || store.log());
-            assert_eq!(stored_format_level(store.data()), Some(7));
+            assert_eq!(stored_format_level(store.data()), Some(8));
         }
         cluster
     }
@@ -249,6 +256,7 @@ fn every_directory_of_a_released_cluster_is_consistent() {
         "format-6-d9b886b-cluster",
         "format-7-1deadd4-cluster",
         "format-8-8b3cbfa-cluster",
+        "format-9-958e203-cluster",
     ] {
         let (dir, _) = unpack(sample);
         for server in ["meta-1", "store-1", "store-2", "store-3"] {

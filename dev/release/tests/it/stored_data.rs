@@ -59,6 +59,12 @@ fn read_key(call: &mut impl FnMut(&[&str]) -> Reply, key: &str) -> Value {
         let pending = nested(&call(&["XPENDING", key, "g"]));
         return json!({"type": kind, "value": entries, "pending": pending, "expires_at_ms": expiry});
     }
+    if kind == "MBbloom--" {
+        let items = Vec::from_iter((0..600).map(|item| item.to_string()));
+        let words = ["BF.MEXISTS", key].into_iter().chain(items.iter().map(String::as_str));
+        let answers = nested(&call(&Vec::from_iter(words)));
+        return json!({"type": kind, "value": answers, "expires_at_ms": expiry});
+    }
     let mut texts = |words: &[&str]| match call(words) {
         Reply::Array(replies) => replies.iter().map(text).collect(),
         reply => vec![text(&reply)],
@@ -218,6 +224,23 @@ fn an_archive_of_format_8_restores_whole() {
 }
 
 #[test]
+fn a_standalone_directory_of_format_9_opens_whole() {
+    if sandbox::test("stored_data::a_standalone_directory_of_format_9_opens_whole") {
+        check_with_journal("format-9-958e203-standalone");
+    }
+}
+
+#[test]
+fn a_backup_of_format_9_restores_whole() {
+    check_backup("format-9-958e203-backup");
+}
+
+#[test]
+fn an_archive_of_format_9_restores_whole() {
+    check_restore("format-9-958e203-archive", &["archive", "--to", "latest"]);
+}
+
+#[test]
 fn collections_of_format_7_stay_in_rows_and_new_ones_are_packed() {
     let (dir, expected) = unpack("format-7-1deadd4-standalone");
     let (data, keys) = (dir.path().join("data"), expected["keys"].as_object().unwrap());
@@ -232,7 +255,7 @@ fn collections_of_format_7_stay_in_rows_and_new_ones_are_packed() {
         let is_small = |key: &Value| key["type"] == kind && key["value"].to_string().len() < 100;
         (keys.iter().find(|(_, key)| is_small(key)).unwrap().0, add, element, count)
     });
-    for level in [8, 9] {
+    for level in [9, 10] {
         let mut server = Server::neokv_in(&data, &[&format!("--format-level={level}")]).unwrap();
         let mut connection = server.connect().unwrap();
         let mut number = |line: String| match connection.words(&line).unwrap() {
@@ -273,7 +296,7 @@ fn check_with_journal(sample: &str) {
 
 #[test]
 fn a_level_below_the_floor_is_refused_before_anything_is_written() {
-    let (dir, _) = unpack("format-7-1deadd4-standalone");
+    let (dir, _) = unpack("format-8-8b3cbfa-standalone");
     let data = dir.path().join("data");
     let files = || {
         let entries = std::fs::read_dir(&data).unwrap().map(Result::unwrap);
@@ -281,15 +304,15 @@ fn a_level_below_the_floor_is_refused_before_anything_is_written() {
         stamped.collect::<BTreeSet<_>>()
     };
     let before = files();
-    let refusal = Server::neokv_in(&data, &["--format-level=7"]).err().unwrap().to_string();
-    assert!(refusal.contains("cannot serve at format level 7"), "{refusal}");
+    let refusal = Server::neokv_in(&data, &["--format-level=8"]).err().unwrap().to_string();
+    assert!(refusal.contains("cannot serve at format level 8"), "{refusal}");
     assert_eq!(files(), before);
 }
 
 /// Starts a server at a date when the journals of the samples are not yet trimmed.
 pub(crate) fn spawn_within_retention(program: &Path, words: &[&str], data: &Path) -> Server {
-    /// 2027-01-06, in milliseconds since 1970: after the newest sample was written.
-    const DATE_MS: i64 = 1_799_193_600_000;
+    /// 2027-01-10, in milliseconds since 1970: after the newest sample was written.
+    const DATE_MS: i64 = 1_799_539_200_000;
     static MACHINE: LazyLock<Machine> = LazyLock::new(|| {
         let now_ms = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
         Machine::new("samples").inspect(|it| it.set_clock(DATE_MS - now_ms).unwrap()).unwrap()

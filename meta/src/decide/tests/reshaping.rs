@@ -31,7 +31,7 @@ fn settings_are_checked_and_need_their_format_level() {
         ChangeSettings { split_size: Some(2 << 20), merge: Some(false), ..Default::default() };
     let mut known = wished(3, 1);
     let refusal = decide(&mut furnished(3), |draft| cluster::configure(draft, &asked));
-    assert!(refusal.unwrap_err().contains("must reach level 8"));
+    assert!(refusal.unwrap_err().contains("must reach level 9"));
     cluster::tune(&mut known, &asked).unwrap();
     assert_eq!((known.split_size, known.no_split, known.no_merge), (2 << 20, false, true));
     let automatic = ChangeSettings { split_size: Some(0), ..Default::default() };

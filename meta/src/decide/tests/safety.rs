@@ -19,11 +19,23 @@ fn the_raise_to_the_floor_waits_for_every_server_and_keeps_the_split_size() {
     assert!(raise(&["store 2 is down".into()], 1 << 20).is_err());
     raise(&[], 1 << 30).unwrap();
     raise(&[], 1 << 20).unwrap();
-    assert_eq!(levels::target(&records), 8);
+    assert_eq!(levels::target(&records), 9);
     assert_eq!(records.cluster().unwrap().split_size, 1 << 30);
     assert!(levels::check_floor(&records).is_err(), "no store has confirmed it");
-    decide(&mut records, |draft| Ok(levels::activate(draft, |_| 8))).unwrap();
+    decide(&mut records, |draft| Ok(levels::activate(draft, |_| 9))).unwrap();
     levels::check_floor(&records).unwrap();
+}
+
+#[test]
+fn a_cluster_of_level_8_keeps_the_automatic_split_size() {
+    let mut records = furnished(3);
+    decide(&mut records, |draft| levels::raise(draft, 8, &[])).unwrap();
+    decide(&mut records, |draft| Ok(levels::activate(draft, |_| 8))).unwrap();
+    let settings = crate::cluster::Settings::default().of(records.cluster().unwrap());
+    assert_eq!(settings.reshaping.split_size, 0);
+    decide(&mut records, |draft| levels::raise_to_floor(draft, &[], 1 << 30)).unwrap();
+    assert_eq!(levels::target(&records), 9);
+    assert_eq!(records.cluster().unwrap().split_size, 0);
 }
 
 #[test]
@@ -33,7 +45,7 @@ fn a_level_is_active_only_when_every_directory_has_it() {
         decide(&mut records, |draft| levels::raise(draft, to, obstacles))
     };
     assert!(raise(3, &["store 2 is old".into()]).unwrap_err().ends_with("store 2 is old"));
-    assert!(raise(99, &[]).unwrap_err().contains("up to 9"));
+    assert!(raise(99, &[]).unwrap_err().contains("up to 10"));
     raise(3, &[]).unwrap();
     assert!(raise(2, &[]).unwrap_err().contains("cannot be lowered"));
     for (lagging, active) in [(2, 2), (0, 3)] {

@@ -64,7 +64,7 @@ enum Reach {
     /// Nothing recent. Calls wait for the next attempt.
     Unknown,
     /// It is connected, and takes messages of so many bytes.
-    Up { limit: usize, takes_pieces: bool, since: SystemTime },
+    Up { limit: usize, since: SystemTime },
     /// It was not reached. Calls are told so at once.
     Down(TransportError),
     /// This store stops.
@@ -191,12 +191,12 @@ impl Queue {
     }
 
     /// The attempt has succeeded.
-    pub(super) fn up(&self, Welcome { message_bytes, takes_pieces, .. }: Welcome) {
+    pub(super) fn up(&self, Welcome { message_bytes, .. }: Welcome) {
         let limit = usize::try_from(message_bytes).unwrap_or(usize::MAX);
         let mut state = self.0.state.lock();
         if !matches!(state.reach, Reach::Stopped) {
             let limit = limit.min(self.0.settings.message_bytes);
-            state.reach = Reach::Up { limit, takes_pieces, since: SystemTime::now() };
+            state.reach = Reach::Up { limit, since: SystemTime::now() };
         }
         drop(state);
         self.0.changed.notify_waiters();
@@ -255,8 +255,8 @@ impl Queue {
                 if state.connection != connection {
                     return None;
                 }
-                if let Reach::Up { limit, takes_pieces, .. } = state.reach {
-                    let calls = self.take(&mut state, limit, takes_pieces);
+                if let Reach::Up { limit, .. } = state.reach {
+                    let calls = self.take(&mut state, limit);
                     if !calls.is_empty() {
                         return Some(calls);
                     }
@@ -268,7 +268,7 @@ impl Queue {
         }
     }
 
-    fn take(&self, state: &mut State, limit: usize, takes_pieces: bool) -> Vec<Call> {
+    fn take(&self, state: &mut State, limit: usize) -> Vec<Call> {
         let settings = &self.0.settings;
         let (mut calls, mut bytes) = (Vec::new(), 0usize);
         while calls.len() < settings.frame_calls && state.in_flight.len() < settings.calls_in_flight
@@ -278,7 +278,7 @@ impl Queue {
             if !calls.is_empty() && bytes.saturating_add(weight) > settings.frame_bytes {
                 break;
             }
-            if takes_pieces && (settings.frame_bytes + 1..=limit).contains(&first.message.len()) {
+            if (settings.frame_bytes + 1..=limit).contains(&first.message.len()) {
                 // The call waits on, at the head of the queue, until its last piece leaves.
                 let piece = first.message.cut(first.number, settings.frame_bytes);
                 state.waiting_bytes -= std::mem::take(&mut first.counted);

@@ -148,9 +148,7 @@ impl Search {
         if let Some(nearest) = &self.query.nearest {
             let count = usize::try_from(found.len()).unwrap_or(usize::MAX).min(nearest.count);
             run.check_bytes(count.saturating_mul(Hit::default().bytes()))?;
-        } else if let Purpose::Aggregate(pipeline) = &self.purpose
-            && !self.sends_rows
-        {
+        } else if let Purpose::Aggregate(pipeline) = &self.purpose {
             return run.first_stage(pipeline, &found, statistics);
         }
         let (total, mut hits) = run.rank(found, statistics)?;

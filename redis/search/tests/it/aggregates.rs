@@ -3,21 +3,18 @@ use neokv_search::{Document, Memory, Result, Search, Table};
 
 use crate::support::{ALL, Store, show, words};
 
-/// The reply to an aggregation, or its error. It must be the same from one store, from several,
-/// and from stores that send their rows.
+/// The reply to an aggregation, or its error. It must be the same from one store and from several.
 pub fn aggregate(store: &Store, arguments: &[bytes::Bytes]) -> String {
-    let run = |shares: &[std::ops::Range<u16>], sends_rows: bool| {
+    let run = |shares: &[std::ops::Range<u16>]| {
         let search = Search::parse_aggregate(store.index.definition(), arguments)?;
-        let search = if sends_rows { search.sending_rows() } else { search };
         let parts = store.parts(&search, shares)?;
         let mut table = search.aggregate(parts, &Memory::default(), &|| false)?;
         Ok(show(&table.read(None, Protocol::Resp2)))
     };
     let thirds = [0..5000, 5000..11000, 11000..16384];
-    let replies: [Result<String>; 3] =
-        [run(&[ALL], false), run(&thirds, false), run(&thirds, true)];
-    let [whole, merged, of_rows] = replies.map(|it| it.unwrap_or_else(|error| error.to_string()));
-    assert_eq!([&merged, &of_rows], [&whole; 2], "{arguments:?}");
+    let replies: [Result<String>; 2] = [run(&[ALL]), run(&thirds)];
+    let [whole, merged] = replies.map(|it| it.unwrap_or_else(|error| error.to_string()));
+    assert_eq!(merged, whole, "{arguments:?}");
     whole
 }
 

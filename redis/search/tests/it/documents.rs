@@ -165,16 +165,6 @@ fn a_score_in_json_is_a_number() {
 }
 
 #[test]
-fn the_new_options_need_level_9() {
-    let parse = |options: &str| Definition::parse(&words(&format!("{options} SCHEMA t TEXT")));
-    for options in ["FILTER @t", "SCORE_FIELD s", "SKIPINITIALSCAN"] {
-        let stored = Definition::decode(parse(options).unwrap().encoded()).unwrap();
-        assert!(stored.needs_level_9(), "{options}");
-    }
-    assert!(!parse("PREFIX 1 FILTER SCORE 0.5 NOHL").unwrap().needs_level_9());
-}
-
-#[test]
 fn a_wrong_filter_is_refused() {
     let error = |filter: String| {
         let arguments = [vec!["FILTER".into(), Bytes::from(filter)], words("SCHEMA t TEXT")];

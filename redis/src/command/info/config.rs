@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::catalog::{Catalog, SETTINGS};
-use neokv_encoding::level;
 use neokv_meta::observe::logging;
 use neokv_resp::Reply;
 use tracing::Level;
@@ -402,15 +401,7 @@ impl<'a> Configuration<'a> {
         if let Some(option) = self.stored_option(name) {
             let wrong = || failed(name, &format!("expected {}", option.kind.allowed()));
             let value = option.kind.parse(&text).ok_or_else(wrong)?;
-            let text = option.kind.text(&value);
-            let active = self.services.level.get();
-            // A store of the previous release would ignore the limit.
-            if matches!(option.name, BYTES_OPTION | POLICY_OPTION) && active < level::EVICTION {
-                let too_low = CommandError::below_level(option.name, level::EVICTION, active);
-                let is_same = self.option(name).is_some_and(|it| self.value(it) == value);
-                return if is_same { Ok(None) } else { Err(too_low) };
-            }
-            return Ok(Some((option.name, text)));
+            return Ok(Some((option.name, option.kind.text(&value))));
         }
         // The log of a program that embeds the server is that program's own.
         if args::is(name, LOG_LEVEL) && logging::level().is_some() {

@@ -154,6 +154,7 @@ impl Eviction {
 
 /// Whether a namespace may lose keys. Those of an import or a cut-over must all arrive.
 fn may_evict(context: &Context, owner: u32) -> bool {
+    // The cleaner also runs while a store waits for the floor, where apply would refuse the entry.
     context.level() >= level::EVICTION
         && !import::is_on(&context.schema, owner)
         && !context.services.fenced.load().contains(&owner)

@@ -3,7 +3,6 @@
 use std::mem;
 
 use bytes::Bytes;
-use neokv_encoding::level;
 
 use super::Pipeline;
 use crate::command::Handler;
@@ -22,7 +21,7 @@ impl Pipeline {
     /// Whether this client's other commands may be gathered with its writes.
     #[inline]
     pub(super) fn may_join(&self) -> bool {
-        let Exchange { context, session, .. } = &self.exchange;
+        let session = &self.exchange.session;
         // Invalidations and messages must keep their places among the replies. The other modes say
         // where one command runs, or whether it is answered.
         !session.is_tracking()
@@ -30,7 +29,6 @@ impl Pipeline {
             && !session.reads_followers()
             && !session.asking
             && session.replies == ReplyMode::On
-            && context.level() >= level::JOINED_READS
     }
 
     /// Adds a command to those that wait. If as many wait as may, they are proposed.

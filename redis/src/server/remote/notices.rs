@@ -1,6 +1,5 @@
 //! The receiving end of [`crate::peers`]: doing what another store asks for.
 
-use bytes::Bytes;
 use neokv_encoding::catalog::Catalog;
 use neokv_raftstore::Role;
 use prost::Message;
@@ -28,12 +27,6 @@ pub(super) async fn answer(context: &Context, question: Question) -> Option<Resp
                 catalog.adopt(Catalog::from_bytes(&bytes).ok()?, None);
             }
             Response::ack(catalog.cache().await.is_ok())
-        }
-        Question::CatalogAfter(version) => {
-            // A store without a catalog must not count towards the sender's majority.
-            let known = catalog.vouch()?;
-            let bytes = if known.version > version { known.to_bytes() } else { Bytes::new() };
-            Response::Data(Data { bytes })
         }
         Question::RenewLease(request) => {
             Response::Data(Data { bytes: renewal(context, request)?.encode_to_vec().into() })

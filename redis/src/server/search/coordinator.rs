@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use neokv_encoding::level;
 use neokv_encoding::slot::SLOTS;
 use neokv_search::Part;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -140,7 +139,6 @@ impl<'a> Attempts<'a> {
         matches!(self.request.kind(), Kind::Search | Kind::Aggregate)
             && plan.values().flatten().count() > 1
             && self.context.services.may_span()
-            && self.context.level() >= level::SEARCH_PINS
     }
 
     /// Has every store keep its state. Returns how the later rounds name that.
@@ -223,9 +221,7 @@ impl<'a> Attempts<'a> {
     async fn ask(&self, store: u64, request: SearchPart) -> Result<Part, Failure> {
         let context = self.context;
         let memory = part::memory(context, request.namespace, request.max_bytes);
-        let runs_steps =
-            store == context.store.id() || context.level() >= level::PARTIAL_AGGREGATES;
-        let request = SearchPart { runs_steps, ..request };
+        let request = SearchPart { runs_steps: true, ..request };
         let asking = async {
             if store == context.store.id() {
                 return part::answer(context, Arc::new(request)).await;
@@ -240,6 +236,8 @@ impl<'a> Attempts<'a> {
             };
             match response.map_err(|error| Failure::NotNow(error.to_string()))? {
                 Response::Data(data) => Ok(Part::from_bytes(&data.bytes, &memory)?),
+                Response::Conflict(_) => Err(Failure::Conflict),
+                // The form below `level::TYPED_OUTCOMES`.
                 Response::NotNow(why) if why == CONFLICT => Err(Failure::Conflict),
                 Response::NotNow(why) => Err(Failure::NotNow(why)),
                 Response::Error(error) => Err(Failure::Error(error.text)),

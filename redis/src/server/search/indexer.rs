@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use neokv_encoding::level::SEARCH_PINS;
 use neokv_encoding::search::Queue;
 use neokv_encoding::slot::SLOTS;
 use neokv_engine::simulation::{self, Place};
@@ -269,10 +268,10 @@ fn note_backfills(context: &Context, indexes: &IndexMap) {
     *context.services.indexes.backfilling.lock() = backfilling;
 }
 
-/// Whether the catalog has indexes, and every store reports its [`indexed_peers`].
+/// Whether the catalog has indexes.
 pub(crate) fn has_indexes(context: &Context) -> bool {
     let catalog = context.schema.catalog().current();
-    context.level() >= SEARCH_PINS && indexes::all(&catalog).next().is_some()
+    indexes::all(&catalog).next().is_some()
 }
 
 /// The replicas of this store that could serve any search now. None if there are no indexes.

@@ -15,6 +15,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use neokv_commands::command::documents::Stored;
 use neokv_encoding::key::UserKey;
+use neokv_encoding::level;
 use neokv_encoding::region::Epoch;
 use neokv_engine::simulation::{self, Place};
 use neokv_raftstore::{ReadError, ReadPoint, Region, delay_at};
@@ -26,7 +27,7 @@ use super::source::{IndexRows, Keys};
 use crate::error::CommandError;
 use crate::machine::RedisMachine;
 use crate::peers::rpc::search_part::Kind;
-use crate::peers::rpc::{Data, RegionHead, Response, SearchPart, SearchPin};
+use crate::peers::rpc::{Data, Empty, RegionHead, Response, SearchPart, SearchPin};
 use crate::server::Context;
 use crate::server::leader::loads;
 use crate::server::spanning::waits;
@@ -102,6 +103,9 @@ pub(crate) async fn respond(context: &Arc<Context>, request: SearchPart) -> Resp
     match answer(context, Arc::new(request)).await.and_then(|part| Ok(part.into_bytes()?)) {
         Ok(bytes) => Response::Data(Data { bytes }),
         Err(Failure::NotNow(why)) => Response::NotNow(why),
+        Err(Failure::Conflict) if context.level() >= level::TYPED_OUTCOMES => {
+            Response::Conflict(Empty {})
+        }
         Err(Failure::Conflict) => Response::NotNow(CONFLICT.into()),
         Err(Failure::Error(text)) => Response::error(&text),
         Err(Failure::NoMemory) => Response::error(&neokv_search::Error::OutOfMemory.to_string()),
@@ -373,10 +377,7 @@ fn run(
     let SearchPart { namespace, max_bytes, ref words, .. } = *request;
     let search = match request.kind() {
         Kind::Search => Search::parse(index.definition(), words)?,
-        Kind::Aggregate if request.runs_steps => {
-            Search::parse_aggregate(index.definition(), words)?
-        }
-        Kind::Aggregate => Search::parse_aggregate(index.definition(), words)?.sending_rows(),
+        Kind::Aggregate => Search::parse_aggregate(index.definition(), words)?,
         Kind::Tags => Search::parse_tags(index.definition(), words)?,
         Kind::Info => Search::info(),
         Kind::Keys => Search::keys(words.first().cloned(), KEYS_PER_PAGE),

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes as Buffer;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::tools::{NamespaceBytes, Slots, StoredBytes};
 use prost::Message;
@@ -36,7 +35,7 @@ pub(super) async fn while_wanted(context: &Context) {
     while maxmemory.is_wanted() {
         let replicas = current_replicas(context, &mut last_contacts);
         let missing = maxmemory.census.lock().set_replicas(&replicas);
-        if !missing.is_empty() && context.level() >= level::EVICTION {
+        if !missing.is_empty() {
             for store in context.services.peers.up() {
                 if !context.is_unreachable(store) && asked.insert(store) {
                     answers.push(ask(context, store, &missing));

@@ -267,16 +267,6 @@ async fn an_import_loses_no_key_to_eviction() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_previous_format_level_takes_no_limit_by_config_set() {
-    let (node, port, _dir) = standalone(1, &["--format-level", "8"]).await;
-    let mut client = Client::connect(port).await;
-    client.check(&[("CONFIG SET maxmemory 0 maxmemory-policy noeviction", "OK")]).await;
-    assert!(client.ask("CONFIG SET maxmemory 1gb").await.contains("format level 9"));
-    drop(client);
-    node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stores_without_common_replicas_share_one_limit() {
     let options = ["--maxmemory", "200000", "--maxmemory-policy", "allkeys-random"];
     let cluster = divided(true, &options).await;

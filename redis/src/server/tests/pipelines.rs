@@ -71,18 +71,6 @@ async fn whatever_a_pipeline_mixes_shares_its_commits() {
     .await;
 }
 
-/// A leader of the previous release could not run it.
-#[tokio::test(flavor = "multi_thread")]
-async fn at_level_8_no_read_joins_a_write() {
-    let (node, port, _dir) = standalone(1, &["--format-level=8"]).await;
-    let mut client = Client::connect(port).await;
-    let (lines, expected) = repeated(10, &[("INCR a", "#"), ("GET a", "#")]);
-    let (replies, entries) = counted(&mut client, node.context(), &lines).await;
-    assert_eq!(replies, expected);
-    assert!(entries >= 10, "{entries}");
-    node.stop().await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_read_ends_the_batch_and_sees_no_later_write() {
     everywhere(async |port, leader| {

@@ -10,9 +10,7 @@ const LIBRARY: &str = "#!lua name=shop\nredis.register_function('seven', functio
 #[test]
 fn the_stores_alone_give_a_backup_with_namespaces_users_and_libraries() {
     let folder = tempfile::tempdir().unwrap();
-    // From level 9 on, the stores would soon agree on the namespaces by themselves.
-    let mut source =
-        Scenario::with_meta(&["--initial-regions=3", "--format-level=8"], &ONE_ENDPOINT);
+    let mut source = Scenario::with_meta(&["--initial-regions=3"], &ONE_ENDPOINT);
     let location = path(folder.path(), "backups");
     let known = source.meta().describe().unwrap();
     let address = |store| {
@@ -48,7 +46,7 @@ fn the_stores_alone_give_a_backup_with_namespaces_users_and_libraries() {
     let fall_back = |stores: &[String], timeout| {
         format!("{create} --fallback-stores {} --timeout {timeout}", stores.join(","))
     };
-    fails(&fall_back(&stores[2..], "10s"), 0, "the stores disagree on namespace 7");
+    run(&fall_back(&stores[2..], "10s"));
     // Without a quorum there is no backup, and the error names the store that is missing.
     [1, 2].into_iter().for_each(|store| source.kill(store).unwrap());
     fails(&fall_back(&stores, "500ms"), 6, &stores[2]);

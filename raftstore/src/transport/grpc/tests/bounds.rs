@@ -186,19 +186,18 @@ async fn a_call_that_is_larger_than_a_frame_arrives_whole() {
 }
 
 #[tokio::test]
-async fn only_a_store_that_takes_pieces_gets_them() {
-    for (takes_pieces, expected) in [(true, &[(7, 3), (3, 0)][..]), (false, &[(10, 0)])] {
-        let mut small = settings(1);
-        small.frame_bytes = 7;
-        let queue = Queue::new(Arc::new(small), 2, Lane::Snapshot);
-        let (_ticket, connection) = (queue.enqueue(chunk(10)).unwrap(), queue.attempt());
-        queue.up(Welcome { message_bytes: 10, takes_pieces, ..Welcome::default() });
-        for expected in expected {
-            let call = queue.next_frame(connection).await.unwrap().remove(0);
-            assert_eq!((call.body.len(), call.remaining), *expected);
-        }
-        assert_eq!(queue.connected().unwrap().waiting_bytes, 0);
+async fn a_call_that_is_larger_than_a_frame_leaves_in_pieces() {
+    let mut small = settings(1);
+    small.frame_bytes = 7;
+    let queue = Queue::new(Arc::new(small), 2, Lane::Snapshot);
+    let _ticket = queue.enqueue(chunk(10)).unwrap();
+    let connection = queue.attempt();
+    queue.up(Welcome { message_bytes: 10, ..Welcome::default() });
+    for expected in [(7, 3), (3, 0)] {
+        let call = queue.next_frame(connection).await.unwrap().remove(0);
+        assert_eq!((call.body.len(), call.remaining), expected);
     }
+    assert_eq!(queue.connected().unwrap().waiting_bytes, 0);
 }
 
 #[tokio::test]
@@ -207,7 +206,7 @@ async fn a_call_that_is_leaving_in_pieces_does_not_fill_the_queue() {
     (small.frame_bytes, small.queue_bytes) = (100, 1000);
     let queue = Queue::new(Arc::new(small), 2, Lane::Snapshot);
     let (large, connection) = (queue.enqueue(chunk(5000)).unwrap(), queue.attempt());
-    queue.up(Welcome { message_bytes: 5000, takes_pieces: true, ..Welcome::default() });
+    queue.up(Welcome { message_bytes: 5000, ..Welcome::default() });
     queue.next_frame(connection).await.unwrap();
     let _small = queue.enqueue(chunk(1)).unwrap();
     drop(large);
