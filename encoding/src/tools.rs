@@ -1,6 +1,7 @@
 //! What tools ask of a Redis server, and its responses, generated from `proto/tools.proto`.
 //!
-//! A tool builds a [`ToolRequest`], which travels through the inspection service as a [`Question`].
+//! A tool builds a [`ToolRequest`], which travels through the inspection service as a [`Request`],
+//! or to release 0.1.7 as a [`Question`].
 
 mod question;
 
@@ -9,16 +10,25 @@ mod schema {
     include!(concat!(env!("OUT_DIR"), "/neokv.tools.rs"));
 }
 
+use std::fmt;
+
 pub use self::question::Question;
 pub use self::schema::request::ToolRequest;
+pub use self::schema::response::Refusal;
 pub use self::schema::*;
 use crate::slot::SlotRange;
 
-/// The failure of [`ToolRequest::CheckDatabases`].
-pub const CLUSTER_MODE: &str = "this store runs in cluster mode";
+/// Release 0.1.7 knows a refusal by this text.
+impl fmt::Display for Refusal {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Refusal::Unfinished(()) => "the step has made progress, and must be sent again",
+            Refusal::ClusterMode(()) => "this store runs in cluster mode",
+        })
+    }
+}
 
-/// The failure of a step that has used up its time. It goes on when it is sent again.
-pub const UNFINISHED: &str = "the step has made progress, and must be sent again";
+impl std::error::Error for Refusal {}
 
 impl From<SlotRange> for Slots {
     fn from(slots: SlotRange) -> Slots {

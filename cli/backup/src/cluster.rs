@@ -22,7 +22,7 @@ use neokv_encoding::journal::{Change as KeyChange, Page, Position};
 use neokv_encoding::meta::proto;
 use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
 use neokv_encoding::tools::{
-    ClearRegion, ForgetPositions, ReplayPage, ToolRequest, UNFINISHED, WriteRows,
+    ClearRegion, ForgetPositions, Refusal, ReplayPage, ToolRequest, WriteRows,
 };
 use neokv_inspect::key_list::Part;
 use neokv_inspect::online::Session;
@@ -351,9 +351,10 @@ impl Loader {
                 let (owned, session) = self.leader_of(target, wanted.start)?;
                 let slots = SlotRange { end: wanted.end.min(owned.end), ..wanted };
                 let (request, result) = request(slots);
-                match session.call(request) {
-                    Ok(()) => Ok(Some(result)),
-                    Err(error) if error.why() == UNFINISHED => Ok(None),
+                match session.try_call(request) {
+                    Ok(Ok(())) => Ok(Some(result)),
+                    Ok(Err(Refusal::Unfinished(()))) => Ok(None),
+                    Ok(Err(refusal)) => Err(format!("{}: {refusal}", session.place)),
                     Err(error) => {
                         *self = Loader::default();
                         Err(format!("{}: {}", error.place(), error.why()))

@@ -10,7 +10,7 @@ use neokv_encoding::key::{self, slot_bounds};
 use neokv_encoding::level;
 use neokv_encoding::meta::proto::{Namespace, Record, record::Kind};
 use neokv_encoding::meta::{Name, Stored};
-use neokv_encoding::tools::{CLUSTER_MODE, ToolRequest};
+use neokv_encoding::tools::ToolRequest;
 use neokv_engine::KeyRange;
 use neokv_inspect::key_list::Part;
 use neokv_meta::api::DescribeReply;
@@ -192,16 +192,14 @@ fn check_stores(
         let open = || target.session_with(known, store).map_err(|error| error.in_one_line());
         let session = retry(target, open)?;
         let Some(databases) = contents.other_databases() else { continue };
-        match session.call::<()>(ToolRequest::CheckDatabases(())) {
-            Err(error) if error.why() == CLUSTER_MODE => {
-                let why = format!(
-                    "the backup has keys in {databases}, but store {store} runs in cluster mode, \
-                     which serves only database 0"
-                );
-                let hint = "start every store with --proxy --cluster-mode=no";
-                return Err(unfit(target, why, hint));
-            }
-            checked => checked?,
+        // Its only refusal is that for cluster mode.
+        if session.try_call::<()>(ToolRequest::CheckDatabases(()))?.is_err() {
+            let why = format!(
+                "the backup has keys in {databases}, but store {store} runs in cluster mode, which \
+                 serves only database 0"
+            );
+            let hint = "start every store with --proxy --cluster-mode=no";
+            return Err(unfit(target, why, hint));
         }
     }
     Ok(())

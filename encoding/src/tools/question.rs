@@ -1,10 +1,10 @@
-//! The forms in which a [`ToolRequest`] travels between a tool and a store.
+//! The forms in which a [`ToolRequest`] travels if the tool or the store is of release 0.1.7.
 
 use bytes::Bytes;
 use prost::Message;
 
 use crate::tools::{
-    ClearRegion, Commands, FeedNow, ForgetPositions, JournalQuestion, ReadFeed, ReadKeys,
+    ClearRegion, Commands, FeedNow, ForgetPositions, JournalQuestion, ReadFeed, ReadKeys, Refusal,
     ReplayPage, SetFence, Slots, ToolRequest, WriteRows,
 };
 
@@ -73,6 +73,14 @@ impl TryFrom<Question> for ToolRequest {
             Question::Restore(rows) => from_restore(rows).ok_or("invalid id of a history"),
             Question::Journal(bytes) => from_journal(bytes).ok_or("unknown request"),
         }
+    }
+}
+
+impl Refusal {
+    /// The refusal that a failed [`Question`] means by this text, if any.
+    pub fn from_text(text: &str) -> Option<Refusal> {
+        let all = [Refusal::Unfinished(()), Refusal::ClusterMode(())];
+        all.into_iter().find(|refusal| refusal.to_string() == text)
     }
 }
 
@@ -225,6 +233,15 @@ mod tests {
         };
         let bytes = b"\x08\x01\x10\x02\x18\x03\x20\x04\x28\x05\x32\x01s\x38\x07";
         assert_eq!(report.encode_to_vec(), bytes);
+    }
+
+    #[test]
+    fn refusals_keep_their_texts() {
+        let unfinished = "the step has made progress, and must be sent again";
+        assert_eq!(Refusal::from_text(unfinished), Some(Refusal::Unfinished(())));
+        let cluster_mode = "this store runs in cluster mode";
+        assert_eq!(Refusal::from_text(cluster_mode), Some(Refusal::ClusterMode(())));
+        assert_eq!(Refusal::from_text("the disk is full"), None);
     }
 
     #[test]

@@ -86,6 +86,15 @@ pub trait Traffic: Send + Sync {
     /// Where tools reach the store that clients are sent to with this address.
     fn store_address(&self, client_address: &str) -> Option<String>;
 
+    /// Carries out an encoded request of a tool, and returns the encoded response. It may block.
+    ///
+    /// # Errors
+    ///
+    /// Why the request has failed.
+    fn tool_request(&self, _request: bytes::Bytes) -> Result<Vec<u8>, String> {
+        Err("this server takes no requests of tools".into())
+    }
+
     /// Writes rows of a backup, and blocks until they are applied.
     ///
     /// # Errors

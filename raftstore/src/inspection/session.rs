@@ -95,6 +95,7 @@ impl<'a> Session<'a> {
                 let page = self.snapshot().live_rows(family, range)?;
                 (answer.run, answer.next) = (page.rows.into(), page.next.map(Bytes::from));
             }
+            Kind::ToolRequest(request) => self.tool_request(request, answer)?,
             Kind::Restore(rows) => {
                 let failed = self.traffic().ok_or_else(|| unknown("service"))?.restore(rows).err();
                 answer.failure = failed.map(|why| Failure { why, is_damage: false });
@@ -146,6 +147,14 @@ impl<'a> Session<'a> {
             }
         }
         Ok(rows)
+    }
+
+    fn tool_request(&self, request: Bytes, answer: &mut Answer) -> Result<()> {
+        match self.traffic().ok_or_else(|| unknown("service"))?.tool_request(request) {
+            Ok(response) => answer.run = response.into(),
+            Err(why) => answer.failure = Some(Failure { why, is_damage: false }),
+        }
+        Ok(())
     }
 
     fn report(&self, asked: &proto::AskProcess, answer: &mut Answer) -> Result<()> {

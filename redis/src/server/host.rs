@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use neokv_encoding::tools::{Question, WriteRows};
+use neokv_encoding::tools::{Question, ToolRequest, WriteRows};
 use neokv_engine::histogram::Histogram;
 use neokv_raftstore::inspection::{self, SlotCounts, Traffic};
 
@@ -110,15 +110,22 @@ impl Traffic for Context {
         known.or_else(|| self.topology.store_address(&with_brackets(client_address)?))
     }
 
+    fn tool_request(&self, request: Bytes) -> Result<Vec<u8>, String> {
+        tools::respond(self, request).map_err(|error| error.to_string())
+    }
+
     fn restore(&self, rows: inspection::Restore) -> Result<(), String> {
         let inspection::Restore { backup, family, rows, clock } = rows;
         let question = Question::Restore(WriteRows { backup, family, rows, clock });
-        tools::answer(self, question).map(drop).map_err(|error| error.to_string())
+        tools::answer(self, ToolRequest::try_from(question)?)
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 
     fn journal(&self, request: &[u8]) -> Option<Vec<u8>> {
         // It fails only if it is malformed or unknown. Other failures are part of its response.
-        tools::answer(self, Question::Journal(Bytes::copy_from_slice(request))).ok()
+        let question = Question::Journal(Bytes::copy_from_slice(request));
+        tools::answer(self, ToolRequest::try_from(question).ok()?).ok()
     }
 
     fn index_backlog(&self) -> (u64, u32) {

@@ -13,7 +13,7 @@ mod tools;
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -70,6 +70,8 @@ pub struct Session {
     timeout: Duration,
     /// `None` once it is over.
     streams: Arc<Mutex<Option<Streams>>>,
+    /// The highest format level that the server supports, once it has said that.
+    max_level: Arc<OnceLock<u32>>,
 }
 
 struct Streams {
@@ -156,7 +158,8 @@ impl Session {
             Ok(Streams { questions, answers: answers.into_inner() })
         });
         let streams = streams.map_err(|error| error.of("from the server", &place))?;
-        Ok(Session { place, timeout, streams: Arc::new(Mutex::new(Some(streams))) })
+        let streams = Arc::new(Mutex::new(Some(streams)));
+        Ok(Session { place, timeout, streams, max_level: Arc::default() })
     }
 
     /// How the store is, and its events with a greater number than `after`.
@@ -166,7 +169,9 @@ impl Session {
     pub fn status(&self, after: u64) -> Result<(StoreStatus, Vec<Event>), InspectError> {
         let answer =
             self.ask(Kind::Status(after)).map_err(|error| error.of("the status", &self.place))?;
-        Ok((answer.status.unwrap_or_default(), answer.events))
+        let status = answer.status.unwrap_or_default();
+        self.max_level.get_or_init(|| status.max_level);
+        Ok((status, answer.events))
     }
 
     /// Tells the server that the session is still needed: it ends one that is silent for a minute.
@@ -391,6 +396,7 @@ fn in_words(question: &Kind) -> String {
     };
     match question {
         Kind::Status(_) => "status".into(),
+        Kind::ToolRequest(it) => format!("a request of {} bytes", it.len()),
         Kind::Journal(_) => "change journal".into(),
         Kind::Get(get) => format!("get {} \"{}\"", get.family, get.key.escape_ascii()),
         Kind::Scan(scan) => format!("scan {}", scan.range.as_ref().map(range).unwrap_or_default()),

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use neokv_encoding::journal::feed::{FeedError, Report};
 use neokv_encoding::journal::{Id, Page};
-use neokv_encoding::tools::{FeedNow, FeedReply, Question, ReadFeed, ToolRequest, WriteRows};
+use neokv_encoding::level;
+use neokv_encoding::tools::{
+    FeedNow, FeedReply, Question, ReadFeed, Refusal, Request, Response, ToolRequest, WriteRows,
+};
 use prost::Message;
 
 use super::{Restore, Session};
@@ -20,14 +23,53 @@ impl Session {
     /// # Errors
     /// There is no answer, the request has failed, or the server's release does not know it.
     pub fn call<R: Message + Default>(&self, request: ToolRequest) -> Result<R, InspectError> {
+        self.try_call(request)?.map_err(|refusal| self.garbled(&refusal))
+    }
+
+    /// As [`Session::call`], for a caller that acts on a [`Refusal`].
+    ///
+    /// # Errors
+    /// As there, except for a refusal.
+    pub fn try_call<R: Message + Default>(
+        &self,
+        request: ToolRequest,
+    ) -> Result<Result<R, Refusal>, InspectError> {
+        let max_level = match self.max_level.get() {
+            Some(known) => *known,
+            None => self.status(u64::MAX)?.0.max_level,
+        };
+        let response = if max_level >= level::TYPED_OUTCOMES {
+            self.send(request)
+        } else {
+            self.send_as_question(request)
+        };
+        let response = response.map_err(|error| error.of("the response", &self.place))?;
+        match response.refusal {
+            Some(refusal) => Ok(Err(refusal)),
+            None => R::decode(response.body).map(Ok).map_err(|why| self.garbled(&why)),
+        }
+    }
+
+    fn send(&self, request: ToolRequest) -> Result<Response, ReadError> {
+        let request = Request { tool_request: Some(request) }.encode_to_vec();
+        let answer = self.ask(Kind::ToolRequest(request.into()))?;
+        Response::decode(answer.run).map_err(|why| ReadError::Server(why.to_string()))
+    }
+
+    /// The same for release 0.1.7.
+    fn send_as_question(&self, request: ToolRequest) -> Result<Response, ReadError> {
         let answer = self.ask(match Question::from(request) {
             Question::Restore(WriteRows { backup, family, rows, clock }) => {
                 Kind::Restore(Restore { backup, family, rows, clock })
             }
             Question::Journal(bytes) => Kind::Journal(bytes),
         });
-        let answer = answer.map_err(|error| error.of("the response", &self.place))?;
-        R::decode(answer.run).map_err(|why| self.garbled(&why))
+        match answer {
+            Err(ReadError::Server(why)) if let Some(refusal) = Refusal::from_text(&why) => {
+                Ok(Response { refusal: Some(refusal), ..Response::default() })
+            }
+            answer => Ok(Response { body: answer?.run, refusal: None }),
+        }
     }
 
     /// The changes after a cursor, and the feed's resolved timestamp, whose generation is the

@@ -18,8 +18,9 @@ mod offline;
 mod replayer;
 mod restore;
 
+use bytes::Bytes;
 use neokv_encoding::level;
-use neokv_encoding::tools::{Question, ToolRequest};
+use neokv_encoding::tools::{Refusal, Request, Response, ToolRequest};
 use prost::Message;
 
 pub use self::offline::Offline;
@@ -27,13 +28,26 @@ use self::replayer::Failure;
 pub use super::search::verify::{IndexReport, verify_indexes};
 use crate::server::{Context, stored_bytes};
 
-/// Carries out a tool's request, and returns the encoded response. It blocks meanwhile.
-pub(super) fn answer(context: &Context, question: Question) -> Result<Vec<u8>, Failure> {
+/// Turns an encoded [`Request`] into an encoded [`Response`]. It blocks meanwhile.
+pub(super) fn respond(context: &Context, request: Bytes) -> Result<Vec<u8>, Failure> {
+    let request = Request::decode(request)?.tool_request.ok_or("unknown request")?;
+    let response = match answer(context, request) {
+        Ok(body) => Response { body: body.into(), refusal: None },
+        // Any other failure is returned as it is.
+        Err(failure) => {
+            Response { body: Bytes::new(), refusal: Some(*failure.downcast::<Refusal>()?) }
+        }
+    };
+    Ok(response.encode_to_vec())
+}
+
+/// Carries out a tool's request, and returns the body of the response. It blocks meanwhile.
+pub(super) fn answer(context: &Context, request: ToolRequest) -> Result<Vec<u8>, Failure> {
     if context.level() < level::FLOOR {
         return Err(format!("this store has not reached format level {}", level::FLOOR).into());
     }
     let runtime = context.store.runtime();
-    match ToolRequest::try_from(question)? {
+    match request {
         ToolRequest::RecordBackup(ms) => {
             restore::record(context, move |catalog| catalog.last_backup_ms = ms).map(empty)
         }

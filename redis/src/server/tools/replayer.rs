@@ -13,7 +13,7 @@ use neokv_encoding::journal::{Change, Id, Position};
 use neokv_encoding::key::{self, slot_bounds};
 use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
 use neokv_encoding::slot_stats::SlotStats;
-use neokv_encoding::tools::UNFINISHED;
+use neokv_encoding::tools::Refusal;
 use neokv_engine::{Direction, Engine, KeyRange, Read};
 use neokv_resp::Reply;
 
@@ -166,7 +166,7 @@ impl Replayer<'_> {
 
     fn check_time(&self) -> Result<(), Failure> {
         let is_over = self.deadline.is_some_and(|deadline| Instant::now() > deadline);
-        if is_over { Err(UNFINISHED.into()) } else { Ok(()) }
+        if is_over { Err(Refusal::Unfinished(()).into()) } else { Ok(()) }
     }
 }
 

@@ -15,9 +15,7 @@ use neokv_encoding::journal::Page;
 use neokv_encoding::key::{self, RegionKind};
 use neokv_encoding::proto::RestoreRows;
 use neokv_encoding::region::{Applied, Descriptor, Epoch};
-use neokv_encoding::tools::{
-    CLUSTER_MODE, ClearRegion, ForgetPositions, ReplayPage, Slots, WriteRows,
-};
+use neokv_encoding::tools::{ClearRegion, ForgetPositions, Refusal, ReplayPage, Slots, WriteRows};
 use neokv_engine::{Direction, KeyRange, Read};
 use neokv_raftstore::{Done, Region};
 use neokv_resp::Reply;
@@ -34,7 +32,7 @@ use crate::server::feed::leader;
 const STEP_TIME: Duration = Duration::from_secs(1);
 
 pub(super) fn check_databases(context: &Context) -> Result<(), Failure> {
-    if context.cluster_mode { Err(CLUSTER_MODE.into()) } else { Ok(()) }
+    if context.cluster_mode { Err(Refusal::ClusterMode(()).into()) } else { Ok(()) }
 }
 
 /// Fails unless this store is restoring that backup, and can write. Every step starts with it.
