@@ -123,7 +123,9 @@ impl Location {
     ) -> Result<Vec<T>, BackupError> {
         let prefix = Path::from(folder);
         let objects = self.store.list(Some(&prefix)).try_filter_map(async |meta| {
-            let name = meta.location.as_ref().strip_prefix(folder).map(|it| it.split_at(1).1);
+            // A folder that was made by hand is an empty object, which is listed as `folder`.
+            let name = meta.location.as_ref().strip_prefix(folder);
+            let name = name.and_then(|rest| rest.strip_prefix('/'));
             let (size, modified) = (meta.size, meta.last_modified.into());
             let name = name.filter(|name| !name.contains('/'));
             Ok(name.and_then(|name| keep(Object { name: name.into(), size, modified })))

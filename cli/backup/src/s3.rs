@@ -1,4 +1,4 @@
-//! How S3 is spoken to: retries, timeouts and CA certificates.
+//! How S3 is spoken to: retries, timeouts, checksums and CA certificates.
 //!
 //! By default object_store gives up after ten quick retries, and allows 30 s for a request of any
 //! size. A backup must outlast throttling and slow links, but a wrong address should still fail at
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::client::{
     DnsFuture, DnsResolver, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest,
     HttpResponse, HttpService, ReqwestConnector,
@@ -62,7 +62,20 @@ pub(crate) fn configure(
         retry_timeout: RETRY_TIMEOUT,
     };
     let connector = Connector { timeout, roots };
+    let builder = with_checksums(builder);
     Ok(builder.with_allow_http(is_plain).with_retry(retry).with_http_connector(connector))
+}
+
+/// A bucket with Object Lock refuses an upload without a checksum. SHA-256 costs nothing, because
+/// the signature needs it anyway.
+fn with_checksums(builder: AmazonS3Builder) -> AmazonS3Builder {
+    // Amazon's own tools read this variable, for storage that refuses their checksums.
+    let wanted = std::env::var("AWS_REQUEST_CHECKSUM_CALCULATION").unwrap_or_default();
+    let is_chosen = builder.get_config_value(&AmazonS3ConfigKey::Checksum).is_some();
+    if is_chosen || wanted.eq_ignore_ascii_case("when_required") {
+        return builder;
+    }
+    builder.with_checksum_algorithm(Checksum::SHA256)
 }
 
 /// The certificates in the file that `AWS_CA_BUNDLE` names.

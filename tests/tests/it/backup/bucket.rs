@@ -33,6 +33,8 @@ pub struct Options {
     /// The pause before each [`PIECE`].
     pub pause: Duration,
     pub tls: Option<Arc<ServerConfig>>,
+    /// An upload needs a checksum, as with a default retention of Object Lock.
+    pub has_object_lock: bool,
 }
 
 pub struct Bucket {
@@ -73,6 +75,11 @@ impl Bucket {
         self.state.minute.fetch_add(2, Ordering::SeqCst);
     }
 
+    /// Adds the empty object by which a console shows a folder.
+    pub fn make_folder(&self, name: &str) {
+        self.state.objects.lock().unwrap().insert(format!("{name}/"), (Vec::new(), 0));
+    }
+
     /// The number of objects whose keys start like this.
     pub fn count(&self, prefix: &str) -> usize {
         self.state.objects.lock().unwrap().keys().filter(|key| key.starts_with(prefix)).count()
@@ -106,7 +113,15 @@ impl State {
                 socket.read_exact(piece)?;
             }
             let words: Vec<&str> = first.split(' ').collect();
-            let (mut status, mut body) = self.reply(words[0], words[1], body);
+            let is_checksum = |line: &String| {
+                line.starts_with("content-md5: ") || line.starts_with("x-amz-checksum-")
+            };
+            let needs_checksum = self.options.has_object_lock && words[0] == "PUT";
+            let (mut status, mut body) = if needs_checksum && !head.iter().any(is_checksum) {
+                (400, b"<Error><Code>InvalidRequest</Code></Error>".to_vec())
+            } else {
+                self.reply(words[0], words[1], body)
+            };
             let mut range = String::new();
             if let Some(asked) = head.iter().find_map(|line| line.strip_prefix("range: bytes=")) {
                 range = format!("Content-Range: bytes {asked}/{}\r\n", body.len());

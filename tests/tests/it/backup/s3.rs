@@ -103,6 +103,38 @@ fn a_download_that_breaks_off_is_resumed() {
 }
 
 #[test]
+fn a_bucket_with_object_lock_takes_backups() {
+    let server = neokv(&[]);
+    fill(&mut server.connect().unwrap(), 0);
+    let locked = || Options { has_object_lock: true, ..Options::default() };
+    create_prune_and_verify(&server, locked());
+
+    let mut without_checksums = create(&Bucket::start(locked()), &server);
+    without_checksums.env("AWS_REQUEST_CHECKSUM_CALCULATION", "when_required");
+    exits(&mut without_checksums, 3, "InvalidRequest");
+}
+
+#[test]
+fn folders_that_were_made_by_hand_are_ignored() {
+    let server = neokv(&[]);
+    fill(&mut server.connect().unwrap(), 0);
+    let bucket = Bucket::start(Options::default());
+    for folder in ["manifests", "data", "locks", "journal", "tips"] {
+        bucket.make_folder(folder);
+        bucket.make_folder(&format!("{folder}/old"));
+    }
+    exits(&mut create(&bucket, &server), 0, "Created backup 1-");
+    exits(&mut create(&bucket, &server), 0, "Created backup 2-");
+    let prune = format!("backup prune {LOCATION} --keep 1 -w --yes");
+    exits(&mut bucket.neoctl(&prune), 0, "Deleted backup 1-");
+    let folder = tempfile::tempdir().unwrap();
+    let dir = path(folder.path(), "restored");
+    exits(&mut bucket.neoctl(&format!("--dir {dir} restore {LOCATION} -w")), 0, "Restored backup");
+    let restored = Server::neokv_in(dir.as_ref(), &[]).unwrap();
+    assert_eq!(digest(&mut restored.connect().unwrap()), digest(&mut server.connect().unwrap()));
+}
+
+#[test]
 fn a_permanent_error_is_not_repeated() {
     let requests = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&requests);
