@@ -11,11 +11,12 @@
 //! * [`usage`] reports what the process takes from the machine, [`memory_limit`] what it may take,
 //!   and [`open_files`] shares out its file descriptors.
 //! * [`budget`] shares out the memory that clients can make it keep, and [`disk`] guards the free
-//!   space. [`clock`] has the time, and [`identity`] its names.
+//!   space. [`clock`] has the time, and [`identity`] its names. `file_watch` follows a file.
 
 pub(crate) mod budget;
 pub mod clock;
 pub mod disk;
+pub(crate) mod file_watch;
 pub mod identity;
 pub mod memory_limit;
 pub mod open_files;

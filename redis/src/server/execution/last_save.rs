@@ -12,6 +12,9 @@ use neokv_encoding::marker;
 use neokv_engine::Engine;
 use neokv_raftstore::state_file::StateFile;
 
+use crate::process::file_watch::FileWatch;
+use crate::state::services::Services;
+
 /// The name that CONFIG GET gives for `dbfilename`.
 pub(crate) const FILE: &str = "dump.rdb";
 
@@ -33,8 +36,8 @@ struct Record {
     /// Reveals a copy of the same file.
     #[prost(message, optional, tag = "3")]
     mtime: Option<Time>,
-    /// Reveals a copy that has kept its time. It is recorded only while the server is stopped,
-    /// because the `chmod` or `ln` of a backup script changes it too.
+    /// Reveals a copy that has kept its time. The `chmod` or `ln` of a backup script changes it
+    /// too, so a running server records the ctime that those leave.
     #[prost(message, optional, tag = "4")]
     ctime: Option<Time>,
 }
@@ -67,7 +70,7 @@ impl Record {
             is_replacing: false,
             fingerprint: [file.len().to_be_bytes(), checksum].concat(),
             mtime: time(|it| nanoseconds(it.mtime(), it.mtime_nsec())),
-            ctime: time(|it| nanoseconds(it.ctime(), it.ctime_nsec())),
+            ctime: time(ctime),
         })
     }
 
@@ -75,6 +78,10 @@ impl Record {
     fn write(&self, dir: &Path) -> io::Result<()> {
         if *self == Record::read(dir) { Ok(()) } else { StateFile::new(dir, RECORD).write(self) }
     }
+}
+
+fn ctime(file: &Metadata) -> i64 {
+    nanoseconds(file.ctime(), file.ctime_nsec())
 }
 
 fn nanoseconds(seconds: i64, fraction: i64) -> i64 {
@@ -111,7 +118,7 @@ pub(crate) fn allows_start(engine: &Engine) -> bool {
             return false;
         }
     }
-    adopt(engine.dir());
+    record(engine.dir());
     true
 }
 
@@ -143,24 +150,53 @@ pub(super) fn check_replaceable(dir: &Path) -> io::Result<()> {
 }
 
 /// Renames a new save over the previous one, durably.
-pub(super) fn replace_with(dir: &Path, new: &Path) -> io::Result<()> {
+pub(super) fn replace_with(services: &Services, dir: &Path, new: &Path) -> io::Result<()> {
     check_replaceable(dir)?;
-    Record { is_replacing: true, ..Record::default() }.write(dir)?;
-    let renamed = std::fs::rename(new, dir.join(FILE)).and_then(|()| File::open(dir)?.sync_all());
-    adopt(dir);
+    // The record must have only one writer.
+    stop_watching(services);
+    let marked = Record { is_replacing: true, ..Record::default() }.write(dir);
+    let renamed = marked
+        .and_then(|()| std::fs::rename(new, dir.join(FILE)))
+        .and_then(|()| File::open(dir)?.sync_all());
+    adopt(services, dir);
     renamed
 }
 
-/// Records the file that is there as the server's own.
-pub(super) fn adopt(dir: &Path) {
-    store(dir, &Record { ctime: None, ..Record::observe(dir).unwrap_or_default() });
+/// Records the file that is there as the server's own, and keeps its recorded ctime current.
+pub(super) fn adopt(services: &Services, dir: &Path) {
+    if !record(dir) {
+        return;
+    }
+    let own_dir = dir.to_owned();
+    match FileWatch::start(dir.join(FILE), move |file| record_ctime(&own_dir, file)) {
+        Ok(watch) => *services.admin.saves.file_watch.lock() = Some(watch),
+        Err(error) => tracing::warn!(
+            %error,
+            "failed to watch {FILE}; after a chmod or ln of it, the server will not start until \
+             the file is moved away; check the limit fs.inotify.max_user_instances"
+        ),
+    }
 }
 
-/// Records how the server leaves the file, unless that was replaced while it ran.
-pub(super) fn note_stop(dir: &Path) {
-    if !is_put_back(dir) {
-        store(dir, &Record::observe(dir).unwrap_or_default());
-    }
+/// From here on, any change of the file counts as putting it back.
+pub(super) fn stop_watching(services: &Services) {
+    let watch = services.admin.saves.file_watch.lock().take();
+    drop(watch);
+}
+
+/// Describes what is there in the record. Returns whether there is a file.
+fn record(dir: &Path) -> bool {
+    let found = Record::observe(dir);
+    let has_file = found.is_some();
+    store(dir, &found.unwrap_or_default());
+    has_file
+}
+
+/// Accepts a change of the file's attributes.
+fn record_ctime(dir: &Path, file: &Metadata) {
+    let Ok(marker) = dir.join(marker::FILE_NAME).metadata() else { return };
+    let ctime = Some(Time { file: ctime(file), marker: ctime(&marker) });
+    store(dir, &Record { ctime, ..Record::read(dir) });
 }
 
 /// A full disk must not keep the server from starting or stopping.

@@ -104,7 +104,7 @@ pub(crate) fn recover(context: &Context) {
     let dir = context.engine.dir();
     let _usually_missing = fs::remove_file(dir.join(UNFINISHED_FILE));
     // Raising the format level has touched the marker, which the record describes too.
-    last_save::adopt(dir);
+    last_save::adopt(&context.services, dir);
     // If a restart changed LASTSAVE, a script that polls it would take the old file for a new one.
     let modified = dir.join(FILE).metadata().and_then(|file| file.modified()).ok();
     let time = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
@@ -127,7 +127,7 @@ pub(crate) async fn finish(context: &Context) {
         };
         saves.is_due_at_stop.store(!is_saved, Ordering::Relaxed);
     }
-    last_save::note_stop(context.engine.dir());
+    last_save::stop_watching(&context.services);
 }
 
 /// Takes the contents, and begins to write them. `is_polled`: a client may wait for LASTSAVE.
@@ -205,7 +205,7 @@ impl Target {
             let saved_at = self.next_time(is_polled);
             file.set_modified(UNIX_EPOCH + Duration::from_secs(saved_at))?;
             file.sync_all()?;
-            last_save::replace_with(dir, &unfinished)?;
+            last_save::replace_with(&self.services, dir, &unfinished)?;
             tracing::info!(keys = exported.keys, version = exported.version, "saved {FILE}");
             Ok(saved_at)
         };

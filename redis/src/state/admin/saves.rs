@@ -3,7 +3,10 @@
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
+
+use crate::process::file_watch::FileWatch;
 
 /// The saves of this node.
 #[derive(Default)]
@@ -13,6 +16,8 @@ pub(crate) struct Saves {
     pub(crate) is_cancelled: AtomicBool,
     /// Set by SHUTDOWN SAVE, until the last save has succeeded.
     pub(crate) is_due_at_stop: AtomicBool,
+    /// Follows the file of the last save, if there is one.
+    pub(crate) file_watch: Mutex<Option<FileWatch>>,
 }
 
 /// The saves at one instant.

@@ -1,6 +1,7 @@
 //! SAVE and BGSAVE, as backup scripts for Redis use them.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -290,6 +291,9 @@ fn a_file_that_is_put_back_stops_the_start() {
         (1, "cp ../copy.rdb dump.rdb", false),
         (1, "cp ../copy.rdb dump.rdb", true),
         (1, "cp -p ../copy.rdb dump.rdb", false),
+        (1, "cp -p ../copy.rdb dump.rdb", true),
+        (1, "rm dump.rdb; cp -p ../copy.rdb dump.rdb", true),
+        (1, "mv ../copy.rdb dump.rdb", true),
         (2, "cp -p ../copy.rdb dump.rdb", true),
     ] {
         let client = &mut server.connect().unwrap();
@@ -311,6 +315,26 @@ fn a_file_that_is_put_back_stops_the_start() {
         server.restart().unwrap();
         succeed(&server, &["import", server.data().join("../moved.rdb").to_str().unwrap(), "-w"]);
         check(&mut server.connect().unwrap(), &[("GET a", "\"1\"")]);
+    }
+}
+
+#[test]
+fn a_file_that_is_put_back_before_the_server_ends_stops_the_start() {
+    let mut server = Server::neokv(&[]).unwrap();
+    for put_back in ["cp -p ../copy.rdb dump.rdb", "mv ../copy.rdb dump.rdb"] {
+        for is_killed in [true, false] {
+            run_all(&mut server.connect().unwrap(), &["SET a 1", "SAVE", "FLUSHALL"]);
+            shell(&server, &format!("cp -p dump.rdb ../copy.rdb; {put_back}"));
+            if is_killed {
+                server.kill().unwrap();
+            } else {
+                server.terminate().unwrap();
+            }
+            let refused = server.restart().expect_err(put_back).to_string();
+            assert!(refused.contains("load it with neoctl import"), "{refused}");
+            shell(&server, "rm dump.rdb");
+            server.restart().unwrap();
+        }
     }
 }
 
@@ -341,24 +365,35 @@ fn an_export_leaves_no_file_that_stops_the_start() {
 #[test]
 fn a_file_that_an_upgrade_finds_outlives_the_next_save() {
     let redis = redis_with(&[], &[&["SET a 1"]]);
-    let mut server = Server::neokv(&["--format-level=8"]).unwrap();
-    server.terminate().unwrap();
-    fs::copy(saved(&redis), saved(&server)).unwrap();
-    server.set_arguments(&[]);
-    server.restart().unwrap();
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dev/release/samples");
+    let folder = tempfile::tempdir().unwrap();
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf").arg(samples.join("format-8-8b3cbfa-standalone.tar.gz"));
+    assert!(tar.arg("--no-same-owner").current_dir(&folder).status().unwrap().success());
+    let dir = folder.path().join("data");
+    fs::copy(saved(&redis), dir.join("dump.rdb")).unwrap();
+    let server = Server::neokv_in(&dir, &["--trust-clock"]).unwrap();
     run_all(&mut server.connect().unwrap(), &["SAVE"]);
     let kept = rdb_files(&server).into_iter().find(|name| name != "dump.rdb").expect("it is kept");
     assert_eq!(fs::read(server.data().join(kept)).unwrap(), fs::read(saved(&redis)).unwrap());
 }
 
+/// Whether the server has noticed the latest change of its file's attributes.
+fn has_recorded_ctime(server: &Server) -> bool {
+    let file = fs::metadata(saved(server)).unwrap();
+    let nanoseconds = file.ctime() * 1_000_000_000 + file.ctime_nsec();
+    let record = fs::read(server.data().join("last-save")).unwrap();
+    record.windows(8).any(|bytes| bytes == nanoseconds.to_le_bytes())
+}
+
 #[test]
 fn the_servers_own_file_does_not_stop_the_start() {
-    let mut server = Server::neokv(&["--format-level=8"]).unwrap();
+    let mut server = Server::neokv(&["--format-level=9"]).unwrap();
     run_all(&mut server.connect().unwrap(), &["SET a 1", "SAVE"]);
     server.set_arguments(&[]);
     for (while_running, while_stopped) in [
-        // As release 0.1.6 leaves the directory.
-        ("true", "rm -f last-save"),
+        // This start raises the format level.
+        ("true", "true"),
         ("chmod 640 dump.rdb; ln dump.rdb ../link; rm ../link", "true"),
         ("true", "chmod -R u+r ."),
         ("true", "cd ..; cp -r data copy; rm -r data; mv copy data"),
@@ -371,6 +406,7 @@ fn the_servers_own_file_does_not_stop_the_start() {
         server.restart().unwrap();
         run_all(&mut server.connect().unwrap(), &["INCR a", "SAVE"]);
         shell(&server, while_running);
+        until("the record of the change", || has_recorded_ctime(&server));
         server.kill().unwrap();
         server.restart().unwrap();
     }
