@@ -1,10 +1,11 @@
-//! `export`: the keys and the function libraries of one namespace as an RDB file.
+//! `export`: the keys, function libraries and search indexes of one namespace as an RDB file.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
+use neokv_encoding::catalog::Catalog;
 use neokv_encoding::family::Family;
 use neokv_engine::KeyRange;
 use neokv_inspect::key_list::Part;
@@ -62,8 +63,10 @@ pub struct Job<'a> {
     pub parts: &'a [Part<'a>],
     /// The index by which clients know each stored database.
     pub databases: BTreeMap<u32, u8>,
-    /// The source code of the function libraries.
-    pub libraries: &'a [&'a [u8]],
+    /// Where the function libraries and the search indexes are.
+    pub catalog: &'a Catalog,
+    /// The namespace whose libraries and indexes are written.
+    pub namespace: u32,
     /// Whether keys and fields past their deadlines are written too. The change feed needs them: a
     /// request that began before a deadline may still extend it.
     pub keeps_expired: bool,
@@ -99,12 +102,10 @@ impl Job<'_> {
                 surveyed.map_err(|error| self.failed(error))?;
             }
         }
+        export.add_catalog(self.catalog, self.namespace).map_err(|error| self.failed(error))?;
         for (source, slots) in self.parts {
             let added = export.add(&Rows(source), *slots, now_ms(source));
             added.map_err(|error| self.failed(error))?;
-        }
-        for source in self.libraries {
-            export.add_library(source).map_err(|error| self.failed(error))?;
         }
         let opaque_keys = export.opaque_keys().to_vec();
         let counts = export.finish().map_err(|error| self.failed(error))?;

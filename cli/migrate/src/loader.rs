@@ -76,7 +76,7 @@ pub struct Counts {
     pub(crate) seen_indexes: BTreeSet<Bytes>,
     /// Whether the indexes are known from FT.INFO or another master, and not from this snapshot.
     pub(crate) has_index_list: bool,
-    /// A sentence for each server that may have taken writes during its copy, unless
+    /// A sentence for each source that may have taken writes during its copy, unless
     /// `--allow-busy` accepts that.
     pub written_meanwhile: Vec<String>,
     /// The databases of the target that have got keys.
@@ -153,6 +153,7 @@ impl Loader<'_, '_> {
                 Some(Item::Unsupported { what: Unsupported::ModuleData(name), .. }) => {
                     self.module_data(name, reader.module_data(), place)?;
                 }
+                Some(Item::Indexes(encoded)) => self.own_indexes(&encoded, place)?,
                 Some(Item::Unsupported { what, key }) => self.unsupported(&what, key, place)?,
                 Some(Item::Key(key)) => {
                     self.key(&key, place, |visit| reader.elements_with_expiry(visit)).map_err(

@@ -3,7 +3,7 @@
 //! ```text
 //! RDB data of RediSearch ──► rdb ───┐
 //! FT.INFO of a server ────► info ───┼─► Index ──► server: FT.CREATE, FT.ALIASUPDATE
-//! NeoKV's catalog ────► catalog ────┘
+//! NeoKV's catalog or file ► catalog ┘
 //! a replication stream ─► command ──────────────► server
 //! ```
 //!

@@ -257,7 +257,7 @@ pub struct Export {
 }
 
 /// The options of an export into a server.
-const NOT_FOR_FILES: [&str; 14] = [
+const NOT_FOR_FILES: [&str; 15] = [
     "to",
     "to_password_file",
     "to_ca",

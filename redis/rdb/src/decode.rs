@@ -3,13 +3,17 @@
 mod expiring;
 mod module;
 mod stream;
+mod template;
 pub(crate) mod unsupported;
 
 use std::io::BufRead;
 
 use self::expiring::Form;
+pub(crate) use self::template::Templates;
 use crate::error::Error;
-use crate::format::{REDIS_8_6_VERSION, REDIS_8_8_VERSION, VALKEY_VERSION, is_since, types};
+use crate::format::{
+    REDIS_8_6_VERSION, REDIS_8_8_VERSION, REDIS_8_10_VERSION, VALKEY_VERSION, is_since, types,
+};
 use crate::input::Input;
 use crate::packed::{Items, Layout};
 use crate::value::{Difference, Element, Unsupported, ValueType};
@@ -39,6 +43,8 @@ enum Container {
     Packed(Layout),
     /// A hash that has room for the expiry of each field.
     Expiring(Form),
+    /// A hash whose values are apart from the names of its fields.
+    Template(template::Hash),
     /// A count, then nodes in this layout.
     Quicklist(Layout),
     /// A stream with this type byte.
@@ -66,6 +72,7 @@ pub(crate) fn begin(
     type_byte: u8,
     version: u16,
     reads_modules: bool,
+    templates: &Templates,
 ) -> Result<Result<Encoding, Unsupported>, Error> {
     let (kind, container) = match type_byte {
         types::STRING => (ValueType::String, Container::String),
@@ -95,6 +102,12 @@ pub(crate) fn begin(
         }
         types::ARRAY if is_since(version, REDIS_8_8_VERSION) => {
             return unsupported::array(input).map(Err);
+        }
+        types::TEMPLATE_LISTPACK..=types::TEMPLATE_PLAIN_BY_ID
+            if is_since(version, REDIS_8_10_VERSION) =>
+        {
+            let hash = template::Hash::begin(input, type_byte, templates)?;
+            (ValueType::Hash, Container::Template(hash))
         }
         types::MODULE if reads_modules => match module::begin(input)? {
             Ok(kind) => (kind, Container::Module),
@@ -170,6 +183,7 @@ pub(crate) fn elements<E: From<Error>>(
         }),
         Container::Packed(layout) => packed(kind, layout, input.string_in(&mut first)?, visit),
         Container::Expiring(ref form) => form.elements(input, visit_expiring),
+        Container::Template(ref hash) => hash.elements(input, visit),
         Container::Quicklist(layout) => (0..input.length()?).try_for_each(|_| {
             // A node of the newer format may be one large element instead of a listpack.
             let node_type = if layout == Layout::Listpack { input.length()? } else { 2 };

@@ -1,12 +1,12 @@
 //! The payloads of DUMP and RESTORE: one value, without its key and expiry.
 
 use crate::checksum::CRC;
-use crate::decode::{self, Encoding, unsupported};
+use crate::decode::{self, Encoding, Templates, unsupported};
 use crate::encode::Encoder;
 use crate::error::Error;
 use crate::format::{
-    REDIS_8_6_VERSION, REDIS_8_8_VERSION, VALKEY_VERSION, VERSION, check_version, is_since, module,
-    opcodes, types,
+    REDIS_8_6_VERSION, REDIS_8_8_VERSION, REDIS_8_10_VERSION, VALKEY_VERSION, VERSION,
+    check_version, is_since, module, opcodes, types,
 };
 use crate::input::Input;
 use crate::value::{Difference, Element, StreamInfo, Unsupported, ValueType};
@@ -44,6 +44,13 @@ impl<'a> Dump<'a> {
         payload.first() == Some(&types::MODULE)
     }
 
+    /// Whether an unchecked payload has the version of Redis 8.10, which RESTORE refuses below
+    /// format level 10.
+    pub fn is_of_redis_8_10(payload: &[u8]) -> bool {
+        let footer = payload.last_chunk::<10>();
+        footer.is_some_and(|footer| footer.starts_with(&REDIS_8_10_VERSION.to_le_bytes()))
+    }
+
     /// The type's id, if an unchecked payload begins like an [opaque](ValueType::Opaque) value.
     pub fn opaque_id(payload: &[u8]) -> Option<u64> {
         let Some((&types::MODULE, rest)) = payload.split_first() else { return None };
@@ -55,7 +62,10 @@ impl<'a> Dump<'a> {
         let is_level_4 = level == 4;
         let (covered, checksum) = payload.split_last_chunk().ok_or(Error::Checksum)?;
         let (body, version) = covered.split_last_chunk().ok_or(Error::Checksum)?;
-        if CRC.checksum(covered) != u64::from_le_bytes(*checksum) {
+        let checksum = u64::from_le_bytes(*checksum);
+        // Redis 8.10 replicates HIMPORT as the RESTORE of a payload without one.
+        let has_checksum = checksum != 0 || !Dump::is_of_redis_8_10(payload);
+        if has_checksum && CRC.checksum(covered) != checksum {
             return Err(Error::Checksum);
         }
         let version = check_version(u16::from_le_bytes(*version))?;
@@ -68,7 +78,8 @@ impl<'a> Dump<'a> {
             differences = unsupported::key_metadata(&mut input)?;
             type_byte = input.byte()?;
         }
-        let encoding = decode::begin(&mut input, type_byte, version, level > 5)?;
+        let encoding =
+            decode::begin(&mut input, type_byte, version, level > 5, &Templates::default())?;
         let mut encoding = encoding.map_err(Error::Unsupported)?;
         if is_level_4 && encoding.skip_field_expiry(&mut input)? {
             return Err(Error::Unsupported(Unsupported::FieldExpiry));

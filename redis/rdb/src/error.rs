@@ -15,7 +15,7 @@ pub enum Error {
     #[error("not an RDB file: it does not begin with REDIS or VALKEY and a version")]
     NotRdb,
     /// The input was written by a newer server.
-    #[error("RDB version {0} is not supported; versions 1 to 14 and Valkey's 80 are")]
+    #[error("RDB version {0} is not supported; versions 1 to 15 and Valkey's 80 are")]
     Version(u16),
     /// The input ends early, or a length in it is false.
     #[error("the data is truncated, or a length in it is corrupt")]

@@ -22,6 +22,11 @@ pub(crate) const REDIS_8_6_VERSION: u16 = 13;
 pub(crate) const REDIS_8_8_VERSION: u16 = 14;
 /// What a file of that version begins with.
 pub(crate) const REDIS_8_8_MAGIC: &[u8] = b"REDIS0014";
+/// Redis 8.10 adds hashes that share the names of their fields.
+pub(crate) const REDIS_8_10_VERSION: u16 = 15;
+
+/// The auxiliary field that holds NeoKV's search indexes. Other servers ignore unknown fields.
+pub(crate) const INDEXES_FIELD: &str = "neokv-indexes";
 
 /// Whether a version is this one of Redis, or a later one.
 pub(crate) fn is_since(version: u16, first: u16) -> bool {
@@ -31,7 +36,7 @@ pub(crate) fn is_since(version: u16, first: u16) -> bool {
 /// Refuses a version that may hold unknown encodings.
 pub(crate) fn check_version(version: u16) -> Result<u16> {
     match version {
-        1..=REDIS_8_8_VERSION | VALKEY_VERSION => Ok(version),
+        1..=REDIS_8_10_VERSION | VALKEY_VERSION => Ok(version),
         _ => Err(Error::Version(version)),
     }
 }
@@ -72,10 +77,18 @@ pub(crate) mod types {
     /// Adds the pending entries that XNACK has released.
     pub const STREAM_5: u8 = 27;
     pub const ARRAY: u8 = 28;
+    /// A hash of a payload: the names of its fields, then a listpack of their values.
+    pub const TEMPLATE_LISTPACK: u8 = 29;
+    /// A hash of a file, which refers to a template for those names.
+    pub const TEMPLATE_LISTPACK_BY_ID: u8 = 30;
+    /// The same two, with a string for each value.
+    pub const TEMPLATE_PLAIN: u8 = 31;
+    pub const TEMPLATE_PLAIN_BY_ID: u8 = 32;
 }
 
 /// The bytes that introduce something other than a key.
 pub(crate) mod opcodes {
+    pub const HASH_TEMPLATE: u8 = 242;
     /// Precedes the type byte, in a payload too. Valkey gives this number another meaning.
     pub const KEY_METADATA: u8 = 243;
     pub const SLOT_INFO: u8 = 244;

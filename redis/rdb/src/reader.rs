@@ -3,10 +3,11 @@
 use std::io::Read;
 
 use crate::checksum::Checksummed;
-use crate::decode::{self, Encoding, unsupported};
+use crate::decode::{self, Encoding, Templates, unsupported};
 use crate::error::Error;
 use crate::format::{
-    CHECKSUM_VERSION, REDIS_8_6_VERSION, VALKEY_VERSION, check_version, is_since, opcodes,
+    CHECKSUM_VERSION, INDEXES_FIELD, REDIS_8_6_VERSION, REDIS_8_10_VERSION, VALKEY_VERSION,
+    check_version, is_since, opcodes,
 };
 use crate::input::Input;
 use crate::module::{self, ModuleData};
@@ -21,6 +22,8 @@ const MARK_BYTES: usize = 40;
 pub enum Item {
     /// A key. [`Reader::elements`] reads its value.
     Key(KeyHead),
+    /// NeoKV's search indexes, as [`Writer::indexes`](crate::Writer::indexes) got them.
+    Indexes(Vec<u8>),
     /// Something that was skipped.
     Unsupported {
         /// What it is.
@@ -42,6 +45,7 @@ pub struct Reader<R> {
     library: Option<Vec<u8>>,
     /// The data behind the latest record, if that is auxiliary data of a module.
     module_data: Option<ModuleData>,
+    templates: Templates,
     is_aof_base: bool,
     redis_major: Option<u8>,
     has_ended: bool,
@@ -69,6 +73,7 @@ impl<R: Read> Reader<R> {
             value: None,
             library: None,
             module_data: None,
+            templates: Templates::default(),
             is_aof_base: false,
             redis_major: None,
             has_ended: false,
@@ -129,7 +134,14 @@ impl<R: Read> Reader<R> {
                     let seconds = u64::try_from(i32::from_le_bytes(input.array()?)).unwrap_or(0);
                     expire_ms = Some(seconds.saturating_mul(1000));
                 }
-                opcodes::AUX => self.aux()?,
+                opcodes::AUX => {
+                    if let Some(item) = self.aux()? {
+                        return Ok(Some(item));
+                    }
+                }
+                opcodes::HASH_TEMPLATE if is_since(self.version, REDIS_8_10_VERSION) => {
+                    self.templates.read(input)?;
+                }
                 opcodes::KEY_METADATA if is_since(self.version, REDIS_8_6_VERSION) => {
                     metadata = unsupported::key_metadata(input)?;
                 }
@@ -208,9 +220,13 @@ impl<R: Read> Reader<R> {
         Err(Error::Corrupt("more data follows the checksum, as in an append-only file"))
     }
 
-    /// Reads a name and a value that describe the file. Either may have any length.
-    fn aux(&mut self) -> Result<(), Error> {
-        let (name, value) = (self.short_string()?, self.short_string()?);
+    /// Reads a name and a value, and returns them if they are data. Either may have any length.
+    fn aux(&mut self) -> Result<Option<Item>, Error> {
+        let name = self.short_string()?;
+        if name == INDEXES_FIELD {
+            return Ok(Some(Item::Indexes(self.input.string()?)));
+        }
+        let value = self.short_string()?;
         match name.as_str() {
             // Redis 7.0 renamed the field.
             "aof-base" | "aof-preamble" => self.is_aof_base |= value == "1",
@@ -219,7 +235,7 @@ impl<R: Read> Reader<R> {
             }
             _ => {}
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Skips a string, and returns its first 32 bytes.
@@ -239,7 +255,7 @@ impl<R: Read> Reader<R> {
         metadata: Vec<Difference>,
     ) -> Result<Item, Error> {
         let (database, name) = (self.database, self.input.string()?);
-        Ok(match decode::begin(&mut self.input, type_byte, self.version, true)? {
+        Ok(match decode::begin(&mut self.input, type_byte, self.version, true, &self.templates)? {
             Ok(encoding) => {
                 let kind = encoding.kind;
                 self.value = Some((encoding, metadata));

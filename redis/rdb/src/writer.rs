@@ -6,8 +6,8 @@ use crate::checksum::{BUFFER_BYTES, CRC, Digest};
 use crate::encode::{Encoder, put_length, put_string, put_time};
 use crate::error::{Error, Result};
 use crate::format::{
-    MAGIC, REDIS_7_4_MAGIC, REDIS_7_4_VERSION, REDIS_8_8_MAGIC, REDIS_8_8_VERSION, VALKEY_MAGIC,
-    VALKEY_VERSION, VERSION, opcodes,
+    INDEXES_FIELD, MAGIC, REDIS_7_4_MAGIC, REDIS_7_4_VERSION, REDIS_8_8_MAGIC, REDIS_8_8_VERSION,
+    VALKEY_MAGIC, VALKEY_VERSION, VERSION, opcodes,
 };
 use crate::libraries::put_library;
 use crate::value::{Element, KeyHead};
@@ -166,6 +166,18 @@ impl<W: Write> Writer<W> {
     pub fn library(&mut self, source: &[u8]) -> Result<()> {
         self.end_value()?;
         put_library(source, &mut self.buffer);
+        self.flush_from(BUFFER_BYTES)
+    }
+
+    /// Adds NeoKV's search indexes, in any encoding. Other servers load the file without them.
+    ///
+    /// # Errors
+    /// The previous value is incomplete, or the sink fails.
+    pub fn indexes(&mut self, encoded: &[u8]) -> Result<()> {
+        self.end_value()?;
+        self.buffer.push(opcodes::AUX);
+        put_string(INDEXES_FIELD.as_bytes(), &mut self.buffer);
+        put_string(encoded, &mut self.buffer);
         self.flush_from(BUFFER_BYTES)
     }
 

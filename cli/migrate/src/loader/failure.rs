@@ -46,7 +46,7 @@ impl Failure {
             Io(_) => (ErrorKind::System, "fix the cause above, then run the import again"),
             TooLarge(_) => (ErrorKind::Rdb, "if the source is intact, raise --max-element-size"),
             Version(_) | UnknownType(_) => {
-                (ErrorKind::Rdb, "use data of Redis 8.8, Valkey 9.1 or an earlier release")
+                (ErrorKind::Rdb, "use data of Redis 8.10, Valkey 9.1 or an earlier release")
             }
             _ => (ErrorKind::Rdb, "check a file with redis-check-rdb, or copy the source again"),
         };

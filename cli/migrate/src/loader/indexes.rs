@@ -2,6 +2,7 @@
 //! import before any key is written.
 
 use bytes::Bytes;
+use neokv_encoding::catalog::Catalog;
 use neokv_inspect::show;
 use neokv_rdb::{ModuleData, Unsupported};
 
@@ -9,7 +10,7 @@ use super::Loader;
 use crate::error::MigrateError;
 use crate::existing;
 use crate::search::server::Server as _;
-use crate::search::{Index, rdb};
+use crate::search::{Index, catalog, rdb};
 
 /// An index that NeoKV can have.
 struct Accepted<'i> {
@@ -58,6 +59,17 @@ impl Loader<'_, '_> {
                 })
             }
             _ => self.unsupported(&Unsupported::ModuleData(name), None, place),
+        }
+    }
+
+    /// Takes the indexes in a file that NeoKV has written.
+    pub(super) fn own_indexes(&mut self, encoded: &[u8], place: &str) -> Result<(), MigrateError> {
+        if !self.options.takes_indexes() || self.counts.has_index_list {
+            return Ok(());
+        }
+        match Catalog::from_bytes(encoded) {
+            Ok(saved) => self.indexes(&catalog::indexes(&saved, 0), place),
+            Err(error) => self.leave_out(format!("the search indexes: {error}"), place),
         }
     }
 

@@ -37,8 +37,9 @@ mod version {
     pub const INDEX_ALL: u16 = 24;
     /// It adds EPSILON and SVS-VAMANA, and drops the sizes to allocate.
     pub const EPSILON: u16 = 25;
-    /// Redis 8.8.
-    pub const NEWEST: u16 = 26;
+    /// Redis 8.10 adds RERANK, which only its indexes on disk use.
+    pub const RERANK: u16 = 27;
+    pub const NEWEST: u16 = RERANK;
 }
 
 /// The flags of an index.
@@ -84,7 +85,7 @@ const ELEMENTS: &str = "FLOAT32 FLOAT64 BFLOAT16 FLOAT16 INT8 UINT8 INT32 INT64"
 const METRICS: &str = "L2 IP COSINE";
 const LANGUAGES: &str = "english arabic basque catalan chinese danish dutch finnish french german \
     greek hindi hungarian italian indonesian irish lithuanian nepali norwegian portuguese romanian \
-    russian spanish swedish tamil turkish armenian serbian yiddish tagalog";
+    russian spanish swedish tamil turkish armenian serbian yiddish tagalog malay";
 
 /// The indexes in data of [`INDEXES`]. `None` unless all of it is understood.
 pub(crate) fn indexes(data: &ModuleData) -> Option<Vec<Index>> {
@@ -250,7 +251,8 @@ impl<'d> Input<'d> {
     fn vector(&mut self) -> Option<Result<Vector, &'static str>> {
         self.skip((self.version >= version::VECTOR_BYTES).into())?;
         let mut algorithm = self.number()?;
-        if algorithm == TIERED {
+        let is_tiered = algorithm == TIERED;
+        if is_tiered {
             algorithm = self.number()?;
             let _threshold = self.number()?;
         }
@@ -267,7 +269,9 @@ impl<'d> Input<'d> {
                 for _ in Vector::FLAT_OPTIONS..Vector::OPTIONS.len() {
                     values.push(self.number()?.to_string());
                 }
-                self.skip((!has_sizes).into()).map(|()| "HNSW")?
+                self.skip((!has_sizes).into())?;
+                self.skip((is_tiered && self.version >= version::RERANK).into())?;
+                "HNSW"
             }
             VAMANA => return self.skip(6).map(|()| Err("SVS-VAMANA")),
             _ => return None,

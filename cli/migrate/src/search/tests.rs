@@ -165,6 +165,8 @@ fn every_layout_of_a_field_is_read() {
         (24, "v~ 0 16 0 0 32 2 1 1024 1 4 2 0 99 8 9 7", graph),
         (26, "v~ 0 16 0 0 32 0 1 4 2 0", flat),
         (26, "v~ 0 16 0 0 32 2 1 1024 1 4 2 0 8 9 7 0.01", graph),
+        (27, "v~ 0 16 0 0 32 0 1 4 2 0", flat),
+        (27, "v~ 0 16 0 0 32 2 1 1024 1 4 2 0 8 9 7 0.01 1", graph),
         (
             26,
             "v~ 0 16 0 0 32 2 3 1024 0 4 2 0 0 32 200 0 10 0.01",
@@ -195,7 +197,7 @@ fn an_index_is_read_whole_or_not_at_all() {
     let words = second.schema.as_ref().unwrap().words().join(&b' ');
     assert_eq!(words, b"ON HASH FILTER @n>1 SCORE_FIELD s TEMPORARY 60 SCHEMA n NUMERIC");
 
-    assert_eq!(rdb::indexes(&data(27, text)), None);
+    assert_eq!(rdb::indexes(&data(28, text)), None);
     assert_eq!(rdb::indexes(&data(26, &format!("{text} 0"))), None);
     for at in 1..whole.fields.len() {
         let mut damaged = whole.clone();

@@ -1,4 +1,4 @@
-//! `export`: the keys and the function libraries of one namespace as an RDB file.
+//! `export`: the keys, function libraries and search indexes of one namespace as an RDB file.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,7 +38,7 @@ struct Exported {
     expired: Number,
     /// Function libraries.
     libraries: Number,
-    /// The names of the search indexes, which an RDB file of NeoKV does not hold.
+    /// The names of the search indexes, which other servers leave out when they load the file.
     indexes_left_out: Vec<String>,
     /// How many keys `--skip-unsupported` has left out.
     unsupported: Number,
@@ -72,7 +72,6 @@ pub(super) fn run(
     let namespace = namespace(args, options, &cut, environment)?;
     let (keyspace, databases) = (&cut.keyspace, databases(&cut, namespace)?);
     let catalog = read_catalog(&args.target, &cut)?;
-    let libraries = Vec::from_iter(catalog.entries(namespace, LIBRARIES).map(|it| &it.1[..]));
     let place = args.target.place();
     let written = keyspace.read(|parts| {
         let keeps_expired = feed_id.is_some();
@@ -81,7 +80,8 @@ pub(super) fn run(
             place,
             parts,
             databases,
-            libraries: &libraries,
+            catalog: &catalog,
+            namespace,
             keeps_expired,
             is_internal: false,
             leaves_out_opaque: options.skip_unsupported,
@@ -103,7 +103,7 @@ pub(super) fn run(
         dry_run: args.guard.dry_run,
         keys: Number(written.keys),
         expired: Number(written.expired),
-        libraries: Number(libraries.len() as u64),
+        libraries: Number(catalog.entries(namespace, LIBRARIES).count() as u64),
         indexes_left_out,
         unsupported: Number(if options.skip_unsupported { written.opaque } else { 0 }),
         bytes: Number(written.bytes),
@@ -130,8 +130,8 @@ fn name_indexes(
     let names = Vec::from_iter(catalog.entries(namespace, INDEXES).map(|it| it.0.to_owned()));
     for name in &names {
         environment.note(&format!(
-            "the file lacks the search index {}; create it again after loading the file, or use \
-             export --to",
+            "only neoctl import reads the search index {} from the file; for another server, \
+             create it again there, or use export --to",
             escape::quoted(name.as_bytes())
         ));
     }
@@ -225,7 +225,7 @@ impl Answer for Exported {
         ];
         if !self.indexes_left_out.is_empty() {
             let count = self.indexes_left_out.len().to_string();
-            facts.push(("indexes", count, "left out, and listed on stderr"));
+            facts.push(("indexes", count, "for search; other servers ignore them"));
         }
         if self.unsupported.0 > 0 {
             facts.push((

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use bytes::Bytes;
+use neokv_encoding::catalog::{ALIASES, Catalog, INDEXES, LIBRARIES};
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Deadlines;
 use neokv_encoding::key::{self, SubkeyFamilyRef, UserKey, prefix_end};
@@ -210,12 +211,27 @@ impl<W: Write> Export<W> {
         Ok(self.writer.require_redis_8_8()?)
     }
 
-    /// Writes the source of a function library.
+    /// Writes the search indexes and the function libraries of a namespace. Call it after the
+    /// survey and before the keys, so that an import fails on them before it writes any key.
+    ///
+    /// The indexes and their aliases are encoded as a catalog that has them in namespace 0.
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn add_library(&mut self, source: &[u8]) -> Result<(), ExportError> {
-        Ok(self.writer.library(source)?)
+    pub fn add_catalog(&mut self, catalog: &Catalog, namespace: u32) -> Result<(), ExportError> {
+        let mut indexes = Catalog::default();
+        for section in [INDEXES, ALIASES] {
+            for (name, value) in catalog.entries(namespace, section) {
+                indexes.insert(0, section, name, value.to_vec());
+            }
+        }
+        if !indexes.is_empty() {
+            self.writer.indexes(&indexes.to_bytes())?;
+        }
+        for (_, source) in catalog.entries(namespace, LIBRARIES) {
+            self.writer.library(source)?;
+        }
+        Ok(())
     }
 
     /// Writes the keys of these slots that have not expired by `now_ms`.

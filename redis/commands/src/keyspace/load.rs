@@ -50,6 +50,10 @@ impl Tx<'_> {
         if self.level() < level::CORRECTIONS {
             return Ok(Dump::parse_at_level_4(payload, limit)?);
         }
+        if self.level() < level::REDIS_8_10_PAYLOADS && Dump::is_of_redis_8_10(payload) {
+            // An earlier release gives this reply to every version that it lacks.
+            return Err(neokv_rdb::Error::Checksum.into());
+        }
         let reads_module = if let Some(id) = Dump::opaque_id(payload) {
             Opaque::of_module(id).is_some_and(|opaque| self.level() >= opaque.level)
         } else {

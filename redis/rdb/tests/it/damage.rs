@@ -3,7 +3,7 @@
 use neokv_rdb::Error;
 
 use crate::encodings::{NODE, records};
-use crate::redis_8::REDIS_8_8;
+use crate::redis_8::{REDIS_8_8, REDIS_8_10};
 use crate::round_trip::random_file;
 use crate::support::{file, read};
 
@@ -13,7 +13,7 @@ fn every_encoding() -> Vec<u8> {
 
 #[test]
 fn truncation_at_every_offset_is_refused() {
-    for whole in [&every_encoding(), REDIS_8_8] {
+    for whole in [&every_encoding(), REDIS_8_8, REDIS_8_10] {
         for length in 0..whole.len() {
             assert!(matches!(read(&whole[..length]), Err(Error::Truncated)), "{length}");
         }
@@ -32,7 +32,8 @@ fn every_changed_byte_is_refused() {
 
 #[test]
 fn random_damage_without_a_checksum_never_panics() {
-    let (files, mut random) = ([every_encoding(), REDIS_8_8.to_vec()], fastrand::Rng::with_seed(1));
+    let files = [every_encoding(), REDIS_8_8.to_vec(), REDIS_8_10.to_vec()];
+    let mut random = fastrand::Rng::with_seed(1);
     for whole in files.iter().cycle().take(30_000) {
         let mut changed = whole.clone();
         for _ in 0..random.usize(1..4) {
@@ -86,7 +87,7 @@ fn the_header_and_the_end_are_checked() {
     for header in ["REDIS00x9", "VALKEY012", "REDIS0080", "*1\r\n$4\r\nPING"] {
         assert!(matches!(read(header.as_bytes()), Err(Error::NotRdb)), "{header}");
     }
-    assert!(matches!(read(b"REDIS0015"), Err(Error::Version(15))));
+    assert!(matches!(read(b"REDIS0016"), Err(Error::Version(16))));
     assert!(read(b"REDIS0004\xff").is_ok());
     assert!(read(&[file(""), vec![b'e'; 40]].concat()).is_ok());
 }

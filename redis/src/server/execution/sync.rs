@@ -11,10 +11,10 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use neokv_encoding::catalog::LIBRARIES;
+use neokv_encoding::catalog::Catalog;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::FrozenEngine;
 use tokio::sync::{Semaphore, mpsc};
@@ -108,7 +108,8 @@ pub(crate) async fn send_rdb(
 /// What an RDB file holds: one namespace at one instant.
 pub(super) struct Contents {
     frozen: FrozenEngine,
-    libraries: Vec<Bytes>,
+    catalog: Arc<Catalog>,
+    namespace: u32,
     databases: BTreeMap<u32, u8>,
     now_ms: u64,
 }
@@ -119,9 +120,7 @@ impl Contents {
         let databases = context.services.databases.indexes(namespace);
         let now_ms = context.store.regions().iter().map(|it| it.now_ms()).min().unwrap_or(0);
         let catalog = context.schema.catalog().current();
-        let libraries = catalog.entries(namespace, LIBRARIES);
-        let libraries = libraries.map(|(_, source)| source.clone()).collect();
-        Some(Contents { frozen: snapshot(context).await?, libraries, databases, now_ms })
+        Some(Contents { frozen: snapshot(context).await?, catalog, namespace, databases, now_ms })
     }
 
     /// Writes the file. Blocks on the disk and on the sink.
@@ -132,7 +131,7 @@ impl Contents {
     ) -> Result<Exported, ExportError> {
         let mut export = begin(sink, self.databases);
         export.survey(self.frozen.snapshot(), SlotRange::ALL, self.now_ms)?;
-        self.libraries.iter().try_for_each(|source| export.add_library(source))?;
+        export.add_catalog(&self.catalog, self.namespace)?;
         export.add(self.frozen.snapshot(), SlotRange::ALL, self.now_ms)?;
         if let Some(key) = export.opaque_keys().first() {
             tracing::warn!(

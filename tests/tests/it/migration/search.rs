@@ -68,6 +68,32 @@ fn indexes_and_aliases_come_from_a_running_server() {
 }
 
 #[test]
+fn every_file_of_neokv_has_its_indexes_and_loads_into_redis() {
+    let alter = "FT.ALTER books SCHEMA ADD genre TAG";
+    let source = neokv_with(&[BOOK, BOOKS, alter, RICH, "FT.ALIASADD shelf books", "SAVE"]);
+    let dir = tempfile::tempdir().unwrap();
+    let [exported, fetched] =
+        ["a.rdb", "b.rdb"].map(|it| dir.path().join(it).display().to_string());
+    succeed(&source, &["export", &exported]);
+    let port = source.port().to_string();
+    let output = Command::new("redis-cli").args(["-p", &port, "--rdb", &fetched]).output().unwrap();
+    assert!(output.status.success(), "{}", stderr(&output));
+    let expected = state(&redis_with(&[], &[&[BOOK]]));
+    for file in [&saved(&source), &exported, &fetched] {
+        let target = neokv(&[]);
+        assert_eq!(succeed(&target, &["import", file, "-w"]).0["indexes"], 2, "{file}");
+        assert_eq!(search(&target, "shelf", "machine"), FOUND);
+        for name in ["books", "rich"] {
+            assert_eq!(definition(&target, name), definition(&source, name));
+        }
+        assert_eq!(state_of_file(|copy| drop(std::fs::copy(file, copy))), expected);
+    }
+    let target = neokv_with(&["FT.CREATE books SCHEMA own TAG"]);
+    assert!(fail(&target, &["import", &exported, "-w"], 4).contains("search index \"books\""));
+    check(&mut target.connect().unwrap(), &[("DBSIZE", "0")]);
+}
+
+#[test]
 fn an_index_of_the_target_is_replaced_only_on_request() {
     let source = neokv_with(&[BOOK, BOOKS]);
     let target = neokv_with(&["FT.CREATE books SCHEMA own TAG"]);
@@ -453,7 +479,7 @@ fn an_export_names_the_indexes_that_it_cannot_take_along() {
     let source = neokv_with(&[JOURNAL, BOOK, BOOKS]);
     let (answer, notes) = succeed(&source, &["export", "unwritten.rdb", "--dry-run"]);
     assert_eq!(answer["indexes_left_out"][0], "books");
-    assert!(notes.contains("the file lacks the search index \"books\""), "{notes}");
+    assert!(notes.contains("only neoctl import reads the search index \"books\""), "{notes}");
 
     let target = redis_with(&[], &[]);
     let export = ["export", "--to", &url(&target)];

@@ -154,3 +154,15 @@ fn level_4_refuses_what_its_release_refuses() {
     assert_eq!(restore_hex(&mut bench, MISCOUNTED), "ERR Bad data format");
     bench.check(&[("DBSIZE", "0")]);
 }
+
+#[test]
+fn a_payload_of_redis_8_10_needs_its_format_level() {
+    let string = b"\x00\x02hi\x0f\x00\0\0\0\0\0\0\0\0";
+    let mut bench = Bench::new();
+    bench.level = neokv_encoding::level::REDIS_8_10_PAYLOADS - 1;
+    let refusal = run(&mut bench, "RESTORE k 0 P", string);
+    assert_eq!(refusal, "ERR DUMP payload version or checksum are wrong");
+    bench.level += 1;
+    assert_eq!(run(&mut bench, "RESTORE k 0 P", string), "OK");
+    bench.check(&[("GET k", "\"hi\"")]);
+}
