@@ -9,6 +9,7 @@ mod manifest;
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -28,10 +29,15 @@ use crate::status::{Progress, Status};
 
 const REPAIR: &str = "copy the files again, or check a copy with redis-check-aof";
 
+const BUSY: &str = "stop the writers of its server, or use --from with --follow; --allow-busy \
+    imports the writes so far";
+
 /// The files to replay, in order. There is at least one.
 pub(crate) struct Aof {
     parts: Vec<Part>,
     has_manifest: bool,
+    /// The manifest, or else the only file.
+    path: PathBuf,
     place: String,
 }
 
@@ -58,14 +64,38 @@ impl Aof {
             if !head.starts_with(b"file ") && !has_extension("manifest") {
                 let is_aof = matches!(head[..], [b'*', b'0'..=b'9', ..] | [b'#', b'T', b'S', ..])
                     || part.has_preamble(options.max_element_size)?;
-                return Ok(is_aof.then(|| Aof { parts: vec![part], has_manifest: false, place }));
+                let path = path.to_owned();
+                let aof = Aof { parts: vec![part], has_manifest: false, path, place };
+                return Ok(is_aof.then_some(aof));
             }
             Some(path.to_owned())
         } else {
             None
         };
         let Some(manifest) = manifest else { return Ok(None) };
-        Ok(Some(Aof { parts: listed_parts(&manifest)?, has_manifest: true, place }))
+        Ok(Some(Aof { parts: listed_parts(&manifest)?, has_manifest: true, path: manifest, place }))
+    }
+
+    /// What shows that a server has written to the files since they were opened, unless
+    /// `--allow-busy` accepts that.
+    fn sign_of_writes(&self, options: &Options) -> Option<String> {
+        if options.allow_busy {
+            return None;
+        }
+        if let Some(Part { length, place, .. }) = self.parts.iter().find(|it| it.has_grown()) {
+            return Some(format!("{place} has got writes after byte {length}"));
+        }
+        // After a rewrite, the server appends to another file. Files that are gone get no writes.
+        let current = if self.has_manifest {
+            listed_parts(&self.path)
+        } else {
+            Part::open(&self.path).map(|part| vec![part])
+        };
+        let is_same = current.map_or_else(
+            |_| !self.path.exists(),
+            |current| current.iter().map(Part::inode).eq(self.parts.iter().map(Part::inode)),
+        );
+        (!is_same).then(|| format!("{} has been rewritten, and may have got writes", self.place))
     }
 
     /// Reads everything without writing, and counts it in `loader`.
@@ -100,6 +130,17 @@ impl Aof {
             let why = "this is the base of an append-only file, and lacks the writes since its \
                        last rewrite";
             stale(loader, &self.place, why, INSTEAD_OF_AOF)?;
+        }
+        if let Some(why) = self.sign_of_writes(loader.options) {
+            let what = "the append-only file is still being written";
+            let place = self.place.clone();
+            return Err(MigrateError::Failed {
+                code: ErrorKind::Rdb,
+                what,
+                place,
+                why,
+                hint: BUSY,
+            });
         }
         Ok(spans)
     }
@@ -159,13 +200,8 @@ impl Aof {
         flushed?;
         counts.unsupported += applier.journal.skipped;
         follow::finish(stores)?;
-        for Part { file, length, place } in &self.parts {
-            if file.metadata().is_ok_and(|now| now.len() > *length) {
-                status.note(&format!(
-                    "{place} has grown; the target lacks the writes after byte {length}"
-                ));
-            }
-        }
+        let sign = self.sign_of_writes(options);
+        counts.written_meanwhile.extend(sign.map(|it| format!("{it} during the import")));
         Ok(counts)
     }
 
@@ -192,6 +228,15 @@ impl Part {
         let file = File::open(path).map_err(failed)?;
         let length = file.metadata().map_err(failed)?.len();
         Ok(Part { file, length, place })
+    }
+
+    fn has_grown(&self) -> bool {
+        self.file.metadata().is_ok_and(|now| now.len() > self.length)
+    }
+
+    /// No other file gets this number while the part is open.
+    fn inode(&self) -> Option<u64> {
+        self.file.metadata().ok().map(|metadata| metadata.ino())
     }
 
     fn bytes(&self, span: Span) -> Result<impl Read, MigrateError> {

@@ -1,6 +1,8 @@
 //! Importing function libraries. They belong to no database, so `--database` does not select them.
 
+use bytes::Bytes;
 use neokv_rdb::Unsupported;
+use neokv_redis::state::scripts::check_library;
 
 use crate::error::MigrateError;
 use crate::loader::Loader;
@@ -22,6 +24,9 @@ impl Loader<'_, '_> {
         else {
             return self.unsupported(&Unsupported::Functions(name), None, place);
         };
+        if let Err(why) = check_library(&Bytes::copy_from_slice(source)) {
+            return self.leave_out(format!("{}: {why}", Unsupported::Functions(name)), place);
+        }
         if let Some(existing) = &self.existing {
             existing.check_library(&name, source)?;
         }

@@ -19,7 +19,7 @@ pub struct Options {
     pub skip_unsupported: bool,
     /// Accept a source that may lack writes.
     pub allow_stale: bool,
-    /// Accept a server that takes writes during its copy.
+    /// Accept a server or an append-only file that takes writes during its copy.
     pub allow_busy: bool,
     /// Import only this database of the source.
     pub database: Option<u64>,

@@ -62,6 +62,9 @@ pub struct Import {
     /// Accept a source that may lack writes: a replica without its master, or a part of an AOF
     #[arg(long)]
     pub(crate) allow_stale: bool,
+    /// Accept that a server or an AOF takes writes during the copy, which may lack them
+    #[arg(long, conflicts_with_all = ["follow", "cut_over", "preflight"])]
+    pub(crate) allow_busy: bool,
     /// Import only this database of the source
     #[arg(long, value_name = "N")]
     pub(crate) database: Option<u64>,
@@ -99,10 +102,6 @@ pub struct Import {
     /// Copy with SCAN and DUMP, even if the source can send a snapshot
     #[arg(long, requires = "from", help_heading = LIVE)]
     pub(crate) scan: bool,
-    /// Accept that the source takes writes during the copy, which may lack them
-    #[arg(long, requires = "from", help_heading = LIVE)]
-    #[arg(conflicts_with_all = ["follow", "cut_over", "preflight"])]
-    pub(crate) allow_busy: bool,
     /// Check both sides for --follow and --cut-over, and list what would stop them; changes nothing
     #[arg(long, requires = "from", group = "checks_cut_over", help_heading = FOLLOW)]
     #[arg(conflicts_with_all = ["scan", "keep_existing", "allow_stale"])]

@@ -14,6 +14,7 @@ use neokv_script::{Abort, Interpreter, KillSwitch, Limits, sha1_hex};
 use parking_lot::{Mutex, RwLock};
 
 use self::libraries::Loads;
+pub use self::libraries::check_library;
 use crate::access::tenants::Tenants;
 use crate::error::CommandError;
 use crate::namespace::OPEN_NAMESPACE;

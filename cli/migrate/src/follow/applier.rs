@@ -11,6 +11,7 @@
 
 mod catalog;
 mod journal;
+mod payloads;
 mod recopy;
 mod refusal;
 
@@ -101,12 +102,19 @@ pub(crate) fn check(
     loader: &mut Loader<'_, '_>,
 ) -> Result<(), MigrateError> {
     let Some(words) = forms::translate(words.to_vec()).words else { return Ok(()) };
-    let refused = |why| unapplied(place, &journal::with_key(&words), why);
-    let kind = kind(&words, loader.options).map_err(refused)?;
-    if let Kind::Index(change) = kind {
-        return catalog::check(change, &words, (place, database), loader);
+    let refused = |why: &str| unapplied(place, &journal::with_key(&words), why);
+    let checked = match kind(&words, loader.options).map_err(refused)? {
+        Kind::Index(change) => return catalog::check(change, &words, (place, database), loader),
+        Kind::Function => payloads::check_libraries(&words),
+        Kind::Write(_) if loader.is_selected(database) => payloads::check_value(&words),
+        Kind::Skipped(why) => Err(why.to_owned()),
+        _ => Ok(()),
+    };
+    let Err(why) = checked else { return Ok(()) };
+    if !loader.options.skip_unsupported {
+        return Err(refused(&why));
     }
-    if let (Kind::Skipped(why), true) = (kind, loader.options.is_dry_run) {
+    if loader.options.is_dry_run {
         loader.counts.unsupported += 1;
         loader.status.note(&format!("left out {}: {why}", journal::in_words(&words, database)));
     }

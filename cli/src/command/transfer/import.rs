@@ -138,10 +138,12 @@ impl Answer for Imported {
     }
 
     fn problems(&self) -> Vec<String> {
+        // The commands of an append-only file cannot be replayed over their own results.
+        let again = if self.writes.is_some() { "--full-copy" } else { "--replace" };
         let problem = |finding| {
             format!(
                 "{finding}, which may lack them; stop its writers and \
-                 import again with --replace, or use --follow (--allow-busy accepts that)"
+                 import again with {again}, or use --follow (--allow-busy accepts that)"
             )
         };
         self.written_meanwhile.iter().map(problem).collect()

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use neokv_encoding::catalog::{Catalog, LIBRARIES};
 use neokv_resp::Reply;
-use neokv_script::{Abort, Interpreter, KillSwitch};
+use neokv_script::{Abort, Interpreter, KillSwitch, Limits};
 
 use super::Scripts;
 use crate::catalog::functions::{BoundCall, Change, Loaded, STAMPS};
@@ -94,10 +94,7 @@ impl Scripts {
             let time = time.saturating_sub(began.elapsed()).min(LOAD_TIME);
             let loaded = interpreter.load(source, time, &KillSwitch::default());
             is_aborted = loaded.is_err();
-            loaded.map_err(failed)?.map_err(|reply| match reply {
-                Reply::Error(text) => CommandError::custom(text),
-                _ => CommandError::Syntax,
-            })
+            loaded.map_err(failed)?.map_err(refused)
         });
         if !is_aborted {
             self.return_interpreter(namespace, interpreter);
@@ -112,6 +109,23 @@ impl Scripts {
         let oldest = own.min_by_key(|it| it.since)?;
         let duration_ms = u64::try_from(oldest.since.elapsed().as_millis()).unwrap_or(u64::MAX);
         Some(RunningFunction { duration_ms, words: oldest.call.clone()? })
+    }
+}
+
+/// Runs the top level of a library without a server, for a tool that checks its input. It blocks.
+///
+/// # Errors
+/// What FUNCTION LOAD would answer on any server.
+pub fn check_library(source: &Bytes) -> Result<(), CommandError> {
+    let mut interpreter = Interpreter::new(Limits::default()).map_err(failed)?;
+    let loaded = interpreter.load(source, RESTORE_TIME, &KillSwitch::default());
+    loaded.map_err(failed)?.map(drop).map_err(refused)
+}
+
+fn refused(reply: Reply) -> CommandError {
+    match reply {
+        Reply::Error(text) => CommandError::custom(text),
+        _ => CommandError::Syntax,
     }
 }
 

@@ -2,9 +2,11 @@
 
 use std::fs::{self, File};
 
+use neokv_resp::client::encode_command;
 use neokv_tests::migration::Tool;
 use neokv_tests::oracle::Oracle;
 
+use super::follow::failure;
 use super::*;
 
 /// Writes whose replay is easy to get wrong. `brief` expires at once, but is kept before that.
@@ -196,4 +198,92 @@ fn a_killed_replay_resumes_without_applying_a_write_twice() {
     assert!(succeed(&server, &import).1.contains("resuming after command"));
     check(&mut target, &[("GET a", "\"1030000\""), ("GET b", "\"30000\"")]);
     check(&mut target, &[("SELECT 0", "OK"), ("DBSIZE", "0")]);
+}
+
+/// Starts an import, and runs `meanwhile` once the target holds back its first write.
+fn import_during(server: &Server, words: &[&str], meanwhile: impl FnOnce()) -> Tool {
+    let mut target = server.connect().unwrap();
+    run_all(&mut target, &["CLIENT PAUSE 600000 WRITE"]);
+    let tool = Tool::start(neoctl(server, words).arg("--timeout=60s")).unwrap();
+    until("its first write", || ask(&mut target, "CLIENT LIST").contains("cmd=importapply"));
+    meanwhile();
+    run_all(&mut target, &["CLIENT UNPAUSE"]);
+    tool
+}
+
+#[test]
+fn writes_during_the_replay_fail_the_import() {
+    let redis = logging(Oracle::Redis, &[], &["SET early 1"], &["INCR n"]);
+    let mut source = redis.connect().unwrap();
+    let server = Server::neokv(&[]).unwrap();
+    let manifest = part(&redis, "manifest");
+    let import = ["import", &manifest, "-w", "--full-copy", "--allow-busy"];
+    for (lines, cause) in [
+        (&["INCR n"][..], "has got writes after byte"),
+        (&["BGREWRITEAOF", "INCR n"], "has been rewritten"),
+    ] {
+        let said = failure(import_during(&server, &import[..4], || run_all(&mut source, lines)));
+        assert!(said.contains(cause) && said.contains("again with --full-copy"), "{said}");
+    }
+    until("the rewrite", || ask(&mut source, "INFO").contains("aof_rewrite_in_progress:0"));
+    let mut tool = import_during(&server, &import, || run_all(&mut source, &["INCR n"]));
+    until("the end", || tool.has_succeeded().unwrap());
+    check(&mut server.connect().unwrap(), &[("GET n", "\"3\"")]);
+    succeed(&server, &import[..4]);
+    check(&mut server.connect().unwrap(), &[("GET n", "\"4\"")]);
+}
+
+/// A file with this command between two writes.
+fn file_around(command: &[&[u8]]) -> tempfile::NamedTempFile {
+    let mut bytes = bytes::BytesMut::new();
+    encode_command(&["SET", "before", "1"], &mut bytes);
+    encode_command(command, &mut bytes);
+    encode_command(&["SET", "after", "1"], &mut bytes);
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    file.write_all(&bytes).unwrap();
+    file
+}
+
+/// The payloads are those that Redis 8.10.5 has logged for FUNCTION RESTORE and HIMPORT SET.
+#[test]
+fn the_payloads_of_redis_8_10_are_replayed() {
+    let libraries = b"\xf5@E#!lua name=shop\nredis.register_function('f', function() return 1 end)\
+        \x0f\x00\x23\x90\x06\x9a\x2b\xa3\x7f\x51";
+    let hash = b"\x1d\x00\x0f\x0f\0\0\0\x02\x00\x07\x01\x84name\x05\xff\
+        \x10\x10\0\0\0\x03\x00\x00\x01\x05\x01\x83ada\x04\xff\x0f\x00\0\0\0\0\0\0\0\0";
+    let server = Server::neokv(&[]).unwrap();
+    let cases: [(&[&[u8]], &str, &str); 2] = [
+        (&[b"FUNCTION", b"RESTORE", libraries], "FCALL f 0", "1"),
+        (&[b"RESTORE", b"h", b"0", hash, b"REPLACE"], "HMGET h name 7", r#"["ada" "5"]"#),
+    ];
+    for (command, read, expected) in cases {
+        let file = file_around(command);
+        succeed(&server, &["import", file.path().to_str().unwrap(), "-w", "--full-copy"]);
+        check(&mut server.connect().unwrap(), &[(read, expected), ("GET after", "\"1\"")]);
+    }
+}
+
+#[test]
+fn a_payload_that_neokv_refuses_is_found_before_anything_is_written() {
+    let server = Server::neokv(&[]).unwrap();
+    let mut target = server.connect().unwrap();
+    let cases: [(&[&[u8]], &str); 3] = [
+        (&[b"FUNCTION", b"RESTORE", b"\x0a\x00checksum"], "the checksum does not match"),
+        (&[b"FUNCTION", b"LOAD", b"#!js name=shop\n"], "Engine 'js' not found"),
+        (&[b"RESTORE", b"k", b"0", b"\x1c\x00\x00\x0f\x00\0\0\0\0\0\0\0\0"], "type array"),
+    ];
+    for (command, cause) in cases {
+        let file = file_around(command);
+        let path = file.path().to_str().unwrap();
+        for mode in ["--dry-run", "-w"] {
+            let said = fail(&server, &["import", path, mode], 3);
+            assert!(said.contains(cause), "{said}");
+            check(&mut target, &[("DBSIZE", "0")]);
+        }
+        for mode in ["--dry-run", "-w"] {
+            let (answer, notes) = succeed(&server, &["import", path, mode, "--skip-unsupported"]);
+            assert!(answer["unsupported"] == 1 && notes.contains(cause), "{answer} {notes}");
+        }
+        check(&mut target, &[("DEL before after", "2"), ("DBSIZE", "0")]);
+    }
 }

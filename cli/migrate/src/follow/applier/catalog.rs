@@ -8,7 +8,7 @@ use neokv_inspect::show;
 use neokv_resp::client::Value;
 
 use super::super::unapplied;
-use super::{Applier, name};
+use super::{Applier, name, payloads};
 use crate::error::MigrateError;
 use crate::loader::Loader;
 use crate::options::{NOT_IN_0, Options};
@@ -31,6 +31,10 @@ impl Applier<'_> {
     pub(super) fn function(&mut self, words: &[Bytes], end: u64) -> Result<(), MigrateError> {
         if !self.prepare(end)? {
             return Ok(());
+        }
+        if let Err(why) = payloads::check_libraries(words) {
+            let skipped = self.skip(words, self.mark.database, &why);
+            return skipped.map_err(|why| unapplied(&self.place, "FUNCTION", why));
         }
         let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         let all: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
