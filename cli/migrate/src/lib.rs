@@ -9,6 +9,7 @@
 //! | `error` | why work has failed |
 //! | `options`, `status`, `target` | what the caller provides |
 //! | `redis`, `url` | a Redis client, and the address of a source |
+//! | `events` | whether a target sends the keyspace events of its source |
 //! | `slot_map` | which server takes the writes of each slot |
 //! | `sender` | batches of commands to the target's leaders |
 //! | `search` | the definitions of search indexes |
@@ -29,6 +30,7 @@ mod aof;
 mod compare;
 pub mod cutover;
 pub mod error;
+mod events;
 mod existing;
 pub mod export;
 mod fence;

@@ -55,6 +55,8 @@ pub struct Options {
     pub keep_source_writable: bool,
     /// Cut over although the source has run commands to which the target would answer CROSSSLOT.
     pub allow_cross_slot: bool,
+    /// Cut over although the target lacks keyspace events or search settings of the source.
+    pub allow_other_settings: bool,
     /// Cut over although the last writes come too fast to be compared.
     pub allow_uncompared: bool,
     /// Only check, and change neither side.

@@ -117,8 +117,9 @@ impl<'a> Preflight<'a> {
             let findings = self.check_indexes(address, is_new)?;
             checked.extend(findings.into_iter().map(|(stops, error)| (stops, Err(error))));
             let mut target = self.stores.connect_to_any()?.1;
-            let warnings = settings::review(&mut self.live.connect(address)?, &mut target)?;
-            checked.extend(warnings.into_iter().map(|warning| (Stops::Nothing, Err(warning))));
+            let mut source = self.live.connect(address)?;
+            let findings = settings::review(&mut source, &mut target, self.options)?;
+            checked.extend(findings.into_iter().map(|(stops, error)| (stops, Err(error))));
         }
         if is_new && !self.options.replace && !self.options.full_copy {
             let existing = Existing::new(self.stores, false)?;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use neokv_inspect::online::Clients;
 use neokv_options::has_outer_whitespace;
+use neokv_redis::error::CommandError;
 use neokv_resp::client::{Decoder, Value, encode_command};
 
 use self::socket::Socket;
@@ -264,6 +265,13 @@ pub fn in_words(reply: &Value) -> String {
         }
         _ => "(nil)".into(),
     }
+}
+
+/// Whether the error of an encoded command says something about its value, and not that the server
+/// has failed: the value has another type, or is too large for NeoKV's reply to DUMP.
+pub(crate) fn is_about_value(command: &[u8], why: &str) -> bool {
+    let is_dump = command.starts_with(b"*2\r\n$4\r\nDUMP\r\n");
+    why.starts_with("WRONGTYPE") || (is_dump && why == CommandError::LimitExceeded.to_string())
 }
 
 /// The elements of a reply; none unless it is an array.

@@ -138,6 +138,9 @@ pub struct Import {
     /// Cut over although the source has run commands to which the target would answer CROSSSLOT
     #[arg(long, requires = "checks_cut_over", help_heading = FOLLOW)]
     pub(crate) allow_cross_slot: bool,
+    /// Cut over although the target lacks keyspace events or search settings of the source
+    #[arg(long, requires = "checks_cut_over", help_heading = FOLLOW)]
+    pub(crate) allow_other_settings: bool,
 }
 
 impl Import {
@@ -167,6 +170,7 @@ impl Import {
             max_pause: self.max_pause,
             keep_source_writable: self.keep_source_writable,
             allow_cross_slot: self.allow_cross_slot,
+            allow_other_settings: self.allow_other_settings,
             allow_uncompared: self.allow_uncompared,
             is_dry_run,
             is_aof: false,
@@ -247,6 +251,9 @@ pub struct Export {
     #[arg(long, default_value = "1m", value_name = "TIME")]
     #[arg(value_parser = crate::cluster::duration, conflicts_with = "follow", help_heading = TO)]
     pub(crate) max_wait: Duration,
+    /// Cut over although the target lacks keyspace events of the source
+    #[arg(long, conflicts_with = "follow", help_heading = TO)]
+    pub(crate) allow_other_settings: bool,
     /// Cut over with what the target has, because the source is lost
     #[arg(long, conflicts_with = "follow", help_heading = TO)]
     pub(crate) without_source: bool,
@@ -270,6 +277,7 @@ const NOT_FOR_FILES: [&str; 15] = [
     "max_pause",
     "quiet_period",
     "max_wait",
+    "allow_other_settings",
     "without_source",
 ];
 

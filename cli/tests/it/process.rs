@@ -264,8 +264,8 @@ fn no_variable_means_two_things() {
     without.sort();
     assert_eq!(
         without.join(" "),
-        "allow-busy allow-cross-slot allow-stale allow-uncompared at-cut backup backup \
-         bytes-per-second \
+        "allow-busy allow-cross-slot allow-other-settings allow-other-settings allow-stale \
+         allow-uncompared at-cut backup backup bytes-per-second \
          commands-per-second cut-over cut-over database dry-run follow follow from from-ca \
          from-cert from-key from-password-file from-skip-hostname-check full-copy full-copy \
          in-place into-database keep keep-days keep-existing keep-existing keep-source-writable \

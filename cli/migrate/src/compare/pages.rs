@@ -2,9 +2,11 @@
 
 use neokv_encoding::metadata::KeyType;
 use neokv_encoding::opaque::Opaque;
+use neokv_inspect::show;
 use neokv_resp::client::Value;
 
 use super::sides::{Difference, Request, Rules, Side, Sides, bytes, horizon_ms, unsigned};
+use crate::error::MigrateError;
 use crate::live::scan_page;
 use crate::redis::items;
 
@@ -57,6 +59,12 @@ impl<S: Sides> Pages<'_, S> {
             ("zset", "zset") => self.sorted_set(),
             ("stream", "stream") => self.stream(),
             _ if let Some(opaque) = opaque.filter(|_| theirs == ours) => self.opaque(opaque),
+            // A document has no pages.
+            _ if theirs == ours => {
+                let what = format!("compare the key {}", show::quoted(self.key));
+                let why = "it is larger than a reply; raise --client-output-buffer-limit";
+                return Err(MigrateError::local(what, why).into());
+            }
             _ => return Ok(Some(Difference::Type)),
         };
         // A key that expires meanwhile has empty pages, and makes XINFO and XPENDING fail.

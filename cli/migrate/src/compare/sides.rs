@@ -79,8 +79,8 @@ pub(crate) enum Side {
 pub(crate) trait Sides {
     type Error: From<MigrateError>;
 
-    /// Runs read commands. The only errors among the replies are WRONGTYPE, and the source's
-    /// refusal of a DUMP.
+    /// Runs read commands. The only errors among the replies are those that
+    /// [are about a value](crate::redis::is_about_value).
     fn read(
         &mut self,
         side: Side,

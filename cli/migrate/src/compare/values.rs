@@ -65,7 +65,7 @@ impl<S: Sides> Values<'_, S> {
         }
         for (&key, (source, target)) in keys.iter().zip(source.chunks(2).zip(target.chunks(2))) {
             // MEMORY USAGE only samples, so a value may turn out to be too large for one reply.
-            if source.iter().any(Value::is_error) {
+            if source.iter().chain(target).any(Value::is_error) {
                 let difference = self.compare_in_pages(key, 64 * DUMP_BYTES)?;
                 differences.extend(difference.map(|it| (key, it)));
                 continue;

@@ -238,6 +238,7 @@ impl Exporter<'_, '_> {
 
     /// Compares both sides, and stops the source's writes if they are equal.
     fn verify(&mut self, known: Record, stop: Stop, is_dry_run: bool) -> Result<Verified> {
+        self.target.nodes.expect_events(&self.origin.required_events()?)?;
         let mut replay = self.resume(known)?;
         if is_dry_run {
             self.rehearse(Some(replay.applied))?;

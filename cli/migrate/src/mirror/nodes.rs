@@ -7,13 +7,14 @@ use bytes::{Bytes, BytesMut};
 use neokv_encoding::slot::slot_of;
 use neokv_resp::client::{Value, encode_command};
 
-use super::halt::{Halt, Result, failed};
+use super::halt::{Halt, Result, failed, not_cut_over};
+use crate::events;
 use crate::fence;
 use crate::follow::KEY_PREFIX;
 use crate::listing::{SCAN_COUNT, databases_in};
 use crate::live::{Live, scan_page};
 use crate::redis::Connection;
-use crate::redis::items;
+use crate::redis::{is_about_value, items};
 use crate::slot_map::SlotMap;
 
 /// The codes of errors that a failover, a restart or a moving slot causes.
@@ -142,6 +143,27 @@ impl<'a> Nodes<'a> {
         Ok(())
     }
 
+    /// Fails unless every master is known to send these keyspace events.
+    pub(super) fn expect_events(&mut self, wanted: &str) -> Result<()> {
+        if events::are_sent(wanted, "") {
+            return Ok(());
+        }
+        for master in self.masters() {
+            let connection = self.connection((master, 0), 0)?;
+            let reply = connection.call(&["CONFIG", "GET", events::SETTING])?;
+            let found = items(&reply).get(1).and_then(Value::as_text);
+            if !events::are_sent(wanted, found.unwrap_or_default()) {
+                let what = "a setting of the source does not move";
+                let why = format!("{} is {wanted} on the source", events::SETTING);
+                let hint = "set that on the target's masters and replicas; if no client needs \
+                            these events, or the target refuses CONFIG GET, cut over with \
+                            --allow-other-settings";
+                return Err(not_cut_over(what, connection.address(), why, hint));
+            }
+        }
+        Ok(())
+    }
+
     /// Whether the target is a NeoKV that removes expired keys by itself.
     pub(super) fn lacks_import_mode(&mut self) -> Result<bool> {
         Ok(self.is_neokv && self.call((0, 0), &["IMPORTMODE"])? == Value::Integer(0))
@@ -223,25 +245,29 @@ impl<'a> Nodes<'a> {
         self.masters().map(|master| self.call((master, 0), words)).collect()
     }
 
-    /// Runs commands on the masters of their slots. The only error among the replies is WRONGTYPE.
+    /// Runs commands on the masters of their slots. The only errors among the replies
+    /// [are about a value](is_about_value).
     pub(super) fn pipeline(
         &mut self,
         database: u64,
         requests: impl IntoIterator<Item = Request>,
     ) -> Result<Vec<Value>> {
-        let (mut masters, mut output) = (Vec::new(), BTreeMap::<usize, Vec<u8>>::new());
-        for Request(slot, bytes) in requests {
-            masters.push(self.owner(slot));
-            output.entry(self.owner(slot)).or_default().extend_from_slice(&bytes);
+        let requests = Vec::from_iter(requests);
+        let mut output = BTreeMap::<usize, Vec<u8>>::new();
+        for Request(slot, bytes) in &requests {
+            output.entry(self.owner(*slot)).or_default().extend_from_slice(bytes);
         }
         for (master, bytes) in output {
             self.connection((master, 0), database)?.send_encoded(&bytes)?;
         }
-        let reply = |master| match self.connection((master, 0), database)?.reply()? {
-            Value::Error(why) if why.starts_with("WRONGTYPE") => Ok(Value::Error(why)),
-            reply => checked(&self.place, reply, || format!("database {database}")),
+        let reply = |Request(slot, bytes)| {
+            let master = self.owner(slot);
+            match self.connection((master, 0), database)?.reply()? {
+                Value::Error(why) if is_about_value(&bytes, &why) => Ok(Value::Error(why)),
+                reply => checked(&self.place, reply, || format!("database {database}")),
+            }
         };
-        masters.into_iter().map(reply).collect()
+        requests.into_iter().map(reply).collect()
     }
 
     /// The databases that may have keys.

@@ -35,6 +35,8 @@ pub trait Origin {
     /// Runs read commands in a stored database, and returns their encoded replies. Here and below,
     /// the error is the cause in words.
     fn run(&mut self, stored: u32, commands: &[Vec<Bytes>]) -> Result<Vec<Bytes>, String>;
+    /// The `notify-keyspace-events` that a target must match. It is empty if the user waives that.
+    fn required_events(&mut self) -> Result<String, MigrateError>;
     /// Fails if its writes cannot be stopped now.
     fn check_fence(&mut self) -> Result<(), String>;
     /// Returns once no write to the namespace can succeed any more.

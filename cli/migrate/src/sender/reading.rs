@@ -11,8 +11,8 @@ use crate::error::{ErrorKind, MigrateError};
 use crate::redis;
 
 impl Sender<'_> {
-    /// Runs a batch of reads, and returns their replies in order. The only error among them is
-    /// WRONGTYPE.
+    /// Runs a batch of reads, and returns their replies in order. The only errors among them
+    /// [are about a value](redis::is_about_value).
     pub(crate) fn read(&mut self, batch: &Batch) -> Result<Vec<Value>, MigrateError> {
         // By the position of the command in the batch.
         let mut replies: BTreeMap<usize, Value> = BTreeMap::new();
@@ -64,11 +64,12 @@ impl Sender<'_> {
             let leader = redis::moved(&reply);
             leader.map_or(Ok(()), |leader| stores.redirect(command.slot, leader))?;
             let is_moved = leader.is_some();
+            let sent = batch.bytes.get(command.bytes.clone()).unwrap_or_default();
             match reply {
                 Value::Error(why) if is_moved || TEMPORARY.iter().any(|it| why.starts_with(it)) => {
                     failure = Some(why);
                 }
-                Value::Error(why) if !why.starts_with("WRONGTYPE") => {
+                Value::Error(why) if !redis::is_about_value(sent, &why) => {
                     return Err(MigrateError::Failed {
                         code: ErrorKind::Redis,
                         what: "failed to read a key of the target",

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use neokv_backup::cut::{self, Cut};
 use neokv_backup::feed::{Clocks, Feed};
 use neokv_backup::target::Target;
-use neokv_encoding::catalog::Catalog;
+use neokv_encoding::catalog::{Catalog, SETTINGS};
 use neokv_encoding::journal::feed::FeedError;
 use neokv_encoding::journal::{self, Id};
 use neokv_migrate::error::MigrateError;
 use neokv_migrate::mirror::{self, Answered, FollowOptions, Job, Origin, Quiet, Scope, Stop};
 use neokv_migrate::target::WritePermit;
 use neokv_redis::catalog::fence;
+use neokv_redis::config::EventClasses;
 use serde::Serialize;
 
 use super::cutover::DifferingKey;
@@ -149,6 +150,7 @@ struct Source<'a> {
     feed: Feed<'a>,
     stores: SourceStores<'a>,
     scope: Scope,
+    allows_other_settings: bool,
 }
 
 impl<'a> Source<'a> {
@@ -165,7 +167,8 @@ impl<'a> Source<'a> {
         let identity = cut.keyspace.read(|parts| parts.first()?.0.identity);
         let cluster = identity.map_or(0, |it| it.cluster_id);
         let scope = Scope { cluster, namespace, databases: export::databases(&cut, namespace)? };
-        Ok(Source { target, feed, stores: SourceStores::new(target), scope })
+        let allows_other_settings = options.allow_other_settings;
+        Ok(Source { target, feed, stores: SourceStores::new(target), scope, allows_other_settings })
     }
 }
 
@@ -204,6 +207,20 @@ impl Origin for Source<'_> {
 
     fn run(&mut self, stored: u32, commands: &[Vec<Bytes>]) -> Result<Vec<Bytes>, String> {
         self.stores.read(stored, commands)
+    }
+
+    fn required_events(&mut self) -> Result<String, MigrateError> {
+        if self.allows_other_settings {
+            return Ok(String::new());
+        }
+        // CONFIG SET overrides the option.
+        let catalog = self.catalog()?;
+        if let Some((_, value)) = catalog.section(SETTINGS).find(|it| it.0 == EventClasses::OPTION)
+        {
+            return Ok(String::from_utf8_lossy(value).into_owned());
+        }
+        let option = self.stores.option(EventClasses::OPTION);
+        option.map_err(|why| MigrateError::local("read the options of the source", why))
     }
 
     fn check_fence(&mut self) -> Result<(), String> {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use neokv_backup::error::BackupError;
 use neokv_backup::target::{self, Target};
 use neokv_encoding::tools::{Command, CutOverReply, ReadKeys, SetFence, ToolRequest};
-use neokv_inspect::online::Session;
+use neokv_inspect::online::{AskProcess, Session};
 use neokv_meta::api::DescribeReply;
 use neokv_meta::client::Backoff;
 
@@ -70,6 +70,23 @@ impl<'a> SourceStores<'a> {
             }
         }
         outcome
+    }
+
+    /// The text that one of the leaders was started with for an option; empty if it has none.
+    pub(super) fn option(&mut self, name: &str) -> Result<String> {
+        let mut printed = String::new();
+        self.retry(|it| {
+            it.find()?;
+            let store = it.leaders.first().copied().ok_or("no Region has a leader")?;
+            let asked = AskProcess { log_level: String::new(), with_details: true };
+            let report = it.session(store)?.process(asked);
+            printed =
+                report.map_err(|error| format!("store {store}: {}", error.why()))?.configuration;
+            Ok(())
+        })?;
+        let sections: toml::Table = toml::from_str(&printed).map_err(|why| why.to_string())?;
+        let value = sections.values().find_map(|section| section.get(name)?.as_str());
+        Ok(value.unwrap_or_default().to_owned())
     }
 
     /// Fails unless every store could confirm a fence.

@@ -64,6 +64,37 @@ fn follow(server: &Server, source: &Server, from: &str) -> Tool {
     import
 }
 
+#[test]
+fn a_cut_over_does_not_end_the_keyspace_events() {
+    let redis = redis_with(&["--notify-keyspace-events", "Ex"], &[]);
+    let server = Server::neokv(&[]).unwrap();
+    let from = format!("--from=redis://127.0.0.1:{}", redis.port());
+    let _import = follow(&server, &redis, &from);
+    let cut_over = ["import", "--cut-over", &from, "-w", "--max-pause=60s", "--timeout=60s"];
+    assert!(fail(&server, &cut_over, 6).contains("notify-keyspace-events is xE"));
+    run_all(&mut redis.connect().unwrap(), &["SET a 1"]);
+    run_all(&mut server.connect().unwrap(), &["CONFIG SET notify-keyspace-events KEA"]);
+    assert_eq!(succeed(&server, &cut_over).0["is_cut_over"], true);
+    let kept = ask(&mut redis.connect().unwrap(), "CONFIG GET notify-keyspace-events");
+    assert_eq!(kept, r#"["notify-keyspace-events" "xE"]"#);
+}
+
+#[test]
+fn a_value_that_is_larger_than_a_reply_of_the_target_is_compared() {
+    // MEMORY USAGE samples only the first nodes of a list.
+    let fill = "EVAL \"for i = 1, 9000 do redis.call('rpush', 'l', 'a') end \
+        for i = 1, 10 do redis.call('rpush', 'l', ('x'):rep(1000000)) end\" 0";
+    let redis = redis_with(&["--list-max-listpack-size", "1000"], &[&[fill]]);
+    let server = neokv(&["--client-output-buffer-limit=8mb"]);
+    let from = format!("--from=redis://127.0.0.1:{}", redis.port());
+    let _import = follow(&server, &redis, &from);
+    let mut target = server.connect().unwrap();
+    assert!(send(&mut target, "DUMP l").is_error());
+    succeed(&server, &["import", "--cut-over", &from, "--dry-run", "--timeout=60s"]);
+    run_all(&mut target, &["LSET l 8000 y"]);
+    assert_eq!(differences(&server, &from), ["l value"]);
+}
+
 /// The keys that a cut-over names, each with its difference.
 fn differences(server: &Server, from: &str) -> Vec<String> {
     named_differences(server, &["import", "--cut-over", from, "-w", "--timeout=60s"])

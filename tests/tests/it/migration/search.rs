@@ -381,7 +381,9 @@ fn the_preflight_names_indexes_and_settings_that_do_not_move() {
         Vec::from_iter(printed["answer"]["findings"].as_array().unwrap().iter().map(line))
     };
     let eviction = "nothing: maxmemory-policy is allkeys-lru";
-    assert_eq!(findings(&[]), [eviction, "nothing: notify-keyspace-events is xE"]);
+    assert_eq!(findings(&[]), [eviction, "cut_over: notify-keyspace-events is xE"]);
+    let waived = findings(&["--allow-other-settings"]);
+    assert_eq!(waived, [eviction, "nothing: notify-keyspace-events is xE"]);
     run_all(&mut target.connect().unwrap(), &["CONFIG SET notify-keyspace-events Ex"]);
     assert_eq!(findings(&[]), [eviction]);
     let moved = ["--database=0", "--into-database=1", "--skip-unsupported"];

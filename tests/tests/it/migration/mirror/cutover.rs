@@ -255,3 +255,31 @@ fn a_value_that_is_larger_than_its_samples_is_compared() {
     run_all(&mut target.connect().unwrap(), &["LSET l 8000 y"]);
     assert_eq!(differences(&source, &target), ["l value"]);
 }
+
+#[test]
+fn a_filter_that_is_larger_than_a_reply_is_compared() {
+    let limit = ["--client-output-buffer-limit=8mb"];
+    let many = Vec::from_iter((0..60_000).map(|it| it.to_string())).join(" ");
+    let fill = format!("BF.INSERT f CAPACITY 40000000 ITEMS {many}");
+    let (source, _) = source_with(&limit, &[&[&fill]]);
+    let target = neokv(&limit);
+    drop(follow(&source, &target));
+    let mut theirs = target.connect().unwrap();
+    assert!(send(&mut theirs, "DUMP f").is_error());
+    finish(start(&source, &target, &["--cut-over", "--dry-run"]));
+    check(&mut theirs, &[("BF.ADD f other", "1")]);
+    assert_eq!(differences(&source, &target), ["f value"]);
+}
+
+#[test]
+fn a_cut_over_does_not_end_the_keyspace_events() {
+    let (source, mut client) = source_with(&["--notify-keyspace-events=Ex"], &[]);
+    let target = redis_with(&[], &[]);
+    drop(follow(&source, &target));
+    assert_fails(start(&source, &target, CUT_OVER), "notify-keyspace-events is Ex");
+    run_all(&mut target.connect().unwrap(), &["CONFIG SET notify-keyspace-events Ex"]);
+    finish(start(&source, &target, &["--cut-over", "--dry-run"]));
+    run_all(&mut client, &["SET a 1", "CONFIG SET notify-keyspace-events KEA"]);
+    assert_fails(start(&source, &target, CUT_OVER), "notify-keyspace-events is AKE");
+    finish(start(&source, &target, &["--cut-over", "--allow-other-settings"]));
+}
