@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use neokv_resp::client::Value;
 use neokv_tests::ledger::{Plan, run};
 
-use crate::support::{neokv, number};
+use crate::support::{neokv, number, until};
 
 #[test]
 fn nothing_acknowledged_is_lost_and_nothing_happens_by_halves() {
@@ -16,36 +17,47 @@ fn nothing_acknowledged_is_lost_and_nothing_happens_by_halves() {
 }
 
 /// Commands that write much are spread over several log entries. A kill anywhere leaves the first
-/// ones of the pipeline, each done once, and at least those that were answered.
+/// ones of the pipeline, each done once, and at least those that were answered or seen.
 #[test]
 fn a_kill_within_a_pipeline_of_large_effects_leaves_its_beginning() {
     const SETS: i64 = 16;
     const BYTES: usize = 4 << 20;
-    let mut server = neokv(&[]);
+    // The pipeline fills the row cache, so its later entries wait for write-behind. With the default
+    // timeout, flow control would answer them BUSY on a slow disk.
+    let mut server = neokv(&["--write-timeout=1h"]);
     let mut c = server.connect().unwrap();
     assert_eq!(number(&mut c, &format!("SADD large {}", "m".repeat(BYTES))), 1);
-    for answers in [1, 9, 24] {
+    // Replies leave when the whole pipeline is done, so only a reader can tell how far it is.
+    for (seen, awaited) in [(1, 0), (SETS / 2 + 1, 0), (SETS, 2 * SETS)] {
         let before = number(&mut c, "INCRBY n 0");
+        let exists = |n| format!("EXISTS after-{seen}-{n}");
+        let mut reader = server.connect().unwrap();
         for n in 0..SETS {
-            c.queue(&["SUNIONSTORE", &format!("after-{answers}-{n}"), "large"]);
+            c.queue(&["SUNIONSTORE", &format!("after-{seen}-{n}"), "large"]);
             c.queue(&["INCR", "n"]);
         }
         c.flush().unwrap();
-        (0..answers).for_each(|_| drop(c.receive().unwrap()));
+        until("a set is stored", || number(&mut reader, &exists(seen - 1)) == 1);
+        let mut replies = Vec::from_iter((0..awaited).map(|_| c.receive().unwrap()));
         server.kill().unwrap();
+        replies.extend(std::iter::from_fn(|| c.receive().ok()));
+        let right = (1..=SETS).flat_map(|n| [1, before + n]).map(Value::Integer);
+        assert_eq!(replies, Vec::from_iter(right.take(replies.len())));
+
         server.restart().unwrap();
         c = server.connect().unwrap();
         let counted = number(&mut c, "INCRBY n 0") - before;
-        let is_there = |n| number(&mut c, &format!("EXISTS after-{answers}-{n}"));
-        let sets: Vec<i64> = (0..SETS).map(is_there).collect();
+        let sets = Vec::from_iter((0..SETS).map(|n| number(&mut c, &exists(n))));
         let stored: i64 = sets.iter().sum();
         assert!(
             stored - counted == 0 || stored - counted == 1,
             "{stored} sets, {counted} increments"
         );
+        assert!(stored >= seen, "{seen} sets were seen, {stored} are there");
+        let answered = i64::try_from(replies.len()).unwrap();
         assert!(
-            stored + counted >= answers,
-            "{answers} were answered, {stored} + {counted} are there"
+            stored + counted >= answered,
+            "{answered} were answered, {stored} + {counted} are there"
         );
         let first: Vec<i64> = (0..SETS).map(|n| i64::from(n < stored)).collect();
         assert_eq!(sets, first, "the first ones");
