@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use fastrand::Rng;
-use neokv_encoding::level::FLOOR;
+use neokv_encoding::level::{AUTOMATIC_SPLIT_SIZE, FLOOR};
 use neokv_encoding::meta::proto;
 use neokv_encoding::slot::SlotRange;
 use neokv_meta::cluster::{Cluster, Cpu, Settings, Usage, Wish};
@@ -214,7 +214,8 @@ fn settings(level: u32, split_size: u64) -> Settings {
 #[test]
 fn the_split_size_is_automatic_only_if_it_is_not_set_and_every_server_knows_that() {
     let size = |level, set| settings(level, set).reshaping.split_size;
-    assert_eq!([size(FLOOR - 1, 0), size(FLOOR, 0), size(FLOOR, GIB)], [GIB, 0, GIB]);
+    assert_eq!([size(AUTOMATIC_SPLIT_SIZE - 1, 0), size(AUTOMATIC_SPLIT_SIZE, 0)], [GIB, 0]);
+    assert_eq!([size(FLOOR, 0), size(FLOOR, GIB)], [0, GIB]);
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub(super) fn examine(
         // Anything worse is part of the health verdict.
         own.extend(disk_reads(&name, &session).filter(|it| it.severity == Severity::Note));
         let asked = AskProcess { log_level: String::new(), with_details: true };
-        Some((id, own, session.process(asked).ok()?))
+        Some((id, own, session.process(asked).unwrap_or_default()))
     });
     let (mut found, mut configurations) = (Vec::new(), Vec::new());
     for (id, own, process) in answers.into_iter().flatten() {

@@ -77,7 +77,7 @@ fn every_program_is_installed_with_its_manual_and_completions() {
     for name in ["neokv", "neostore", "neometa", "neoctl", "neotui"] {
         let program = prefix.path().join("bin").join(name);
         let version = run(Command::new(program).arg("--version"));
-        let expected = format!("{name} {} (format levels 2 to 9)", env!("CARGO_PKG_VERSION"));
+        let expected = format!("{name} {} (format levels 2 to 10)", env!("CARGO_PKG_VERSION"));
         assert_eq!(version.trim_end(), expected);
         assert!(read(&format!("share/man/man1/{name}.1")).contains(r"\-\-dir"), "{name}");
         assert!(read(&format!("share/zsh/site-functions/_{name}")).starts_with("#compdef"));

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use neokv_encoding::level::FLOOR;
 use neokv_encoding::search::Queue;
 use neokv_encoding::slot::SLOTS;
 use neokv_engine::simulation::{self, Place};
@@ -268,10 +269,10 @@ fn note_backfills(context: &Context, indexes: &IndexMap) {
     *context.services.indexes.backfilling.lock() = backfilling;
 }
 
-/// Whether the catalog has indexes.
+/// Whether the catalog has indexes. Below the floor no indexer runs, so no move may wait for one.
 pub(crate) fn has_indexes(context: &Context) -> bool {
     let catalog = context.schema.catalog().current();
-    indexes::all(&catalog).next().is_some()
+    context.level() >= FLOOR && indexes::all(&catalog).next().is_some()
 }
 
 /// The replicas of this store that could serve any search now. None if there are no indexes.

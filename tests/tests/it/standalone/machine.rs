@@ -69,7 +69,7 @@ fn sighup_does_not_stop_a_server() {
 fn a_format_level_that_this_release_lacks_is_a_usage_error() {
     let (code, _, stderr) = run(&["--format-level", "99"], &[]);
     assert_eq!(code, Some(2), "{stderr}");
-    assert!(stderr.contains("from 0 to 9"), "{stderr}");
+    assert!(stderr.contains("from 0 to 10"), "{stderr}");
 }
 
 #[test]
