@@ -40,6 +40,12 @@
 //! there nearly every read decompresses a block for one record. Blocks in the cache are
 //! uncompressed in any case.
 //!
+//! # The format of the files
+//!
+//! Table files travel in snapshots, and stay when a server is rolled back, so the previous release
+//! must read them. RocksDB changes its defaults between releases. So all that decides a format is
+//! set here (`pin_table_format`, `pin_log_format`), and changing it needs a format level.
+//!
 //! # The prefix filter
 //!
 //! In `subkey` and `zset_score` the filter also knows the part of a key that all rows of one
@@ -57,9 +63,9 @@ mod keys;
 
 use neokv_encoding::family::Family;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, BlockBasedPinningTier, Cache, DBCompactionPri,
-    DBCompressionType, DBRecoveryMode, DataBlockIndexType, EnvOptions, LogLevel, SliceTransform,
-    WriteBufferManager,
+    BlockBasedIndexType, BlockBasedOptions, BlockBasedPinningTier, Cache, ChecksumType,
+    DBCompactionPri, DBCompressionType, DBRecoveryMode, DataBlockIndexType, EnvOptions, LogLevel,
+    SliceTransform, WriteBufferManager,
 };
 
 pub(crate) use self::keys::{
@@ -76,6 +82,9 @@ pub(crate) const BEHIND_DIR: &str = "behind";
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
+
+/// RocksDB's `format_version` of all table files.
+const TABLE_FORMAT: i32 = 7;
 
 /// Bits of bloom filter per key: one false positive in a hundred.
 const BLOOM_BITS: f64 = 10.0;
@@ -157,6 +166,7 @@ pub(crate) fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
     db.set_paranoid_checks(true);
     db.set_write_buffer_manager(&shared.memtables);
     write_ahead_log(&mut db, options);
+    pin_log_format(&mut db);
     background_work(&mut db, options);
     let open_files = options.max_open_files.and_then(|files| i32::try_from(files).ok());
     db.set_max_open_files(open_files.unwrap_or(-1));
@@ -195,6 +205,14 @@ fn write_ahead_log(db: &mut rocksdb::Options, options: &Options) {
     db.set_unordered_write(false);
     db.set_atomic_flush(false);
     db.set_manual_wal_flush(false);
+}
+
+/// The kinds of records in the write-ahead log and the manifest. [`crate::recovery`] parses both.
+fn pin_log_format(db: &mut rocksdb::Options) {
+    db.set_wal_compression_type(DBCompressionType::None);
+    db.set_track_and_verify_wals(false);
+    db.set_write_dbid_to_manifest(true);
+    db.set_write_identity_file(true);
 }
 
 /// How a file reaches the disk that RocksDB does not write in the background itself: in steps, and
@@ -239,6 +257,7 @@ fn with_table(
     bloom_bits: f64,
 ) -> rocksdb::Options {
     let mut cf = rocksdb::Options::default();
+    pin_table_format(&mut cf, &mut table);
     levels(&mut cf, shared);
     // A simulation compacts by its own clock, because the files decide what a read costs.
     let is_held_back = shared.starts_held_back && LARGE.contains(&family);
@@ -265,6 +284,17 @@ fn with_table(
     memtable(&mut cf, family, shared.memtable_bytes);
     cf.set_block_based_table_factory(&table);
     cf
+}
+
+/// The layout of the table files of flushes, compactions, write-behind and exports.
+fn pin_table_format(cf: &mut rocksdb::Options, table: &mut BlockBasedOptions) {
+    table.set_format_version(TABLE_FORMAT);
+    table.set_checksum_type(ChecksumType::XXH3);
+    table.set_data_block_index_type(DataBlockIndexType::BinarySearch);
+    table.set_separate_key_value_in_data_block(false);
+    // Any other value sets a flag in the footers of blocks with uniform keys.
+    table.set_uniform_cv_threshold(-1.0);
+    cf.set_enable_blob_files(false);
 }
 
 /// How large a family's memtable becomes, and in which steps it takes memory, where all of them

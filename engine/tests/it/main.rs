@@ -20,6 +20,8 @@ mod digests;
 #[cfg(test)]
 mod directories;
 #[cfg(test)]
+mod file_formats;
+#[cfg(test)]
 mod full_disk;
 #[cfg(test)]
 #[path = "../../../tests/tests/it/length.rs"]
