@@ -16,6 +16,7 @@ use neokv_engine::{Direction, Durability, Engine, KeyRange, Options, Read, Resul
 fn main() -> std::result::Result<(), Box<dyn std::error::Error>> {
     let dir = tempfile::tempdir()?;
     let engine = Engine::open(dir.path(), &Options::default())?;
+    engine.collect_orphans();
     let key = UserKey::new(0, Bytes::from_static(b"planets"));
     let version = 7;
 

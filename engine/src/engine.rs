@@ -1,8 +1,8 @@
 //! The open store.
 //!
-//! [`Engine`] is a cheap clone of one open directory. Opening takes four steps: claim the
+//! [`Engine`] is a cheap clone of one open directory. Opening takes three steps: claim the
 //! directory ([`crate::disk::marker`]), read the write-ahead log for damage ([`crate::recovery`]),
-//! open RocksDB, start the orphan filter ([`crate::engine::orphans`]).
+//! open RocksDB.
 //!
 //! # Closing
 //!
@@ -408,6 +408,13 @@ impl Engine {
     /// The sync failed. Nobody knows what the disk holds then: stop the process.
     pub fn sync(&self) -> Result<()> {
         self.writing(None, Durability::Synced)
+    }
+
+    /// Declares that `Subkey` and `ZsetScore` hold Redis's collections, and starts the orphan
+    /// filter: compactions then drop the rows whose version no record in `Metadata` names. Until
+    /// this is called, the open store keeps every row.
+    pub fn collect_orphans(&self) {
+        self.0.orphans.arm(&self.0.db);
     }
 
     /// Keeps the orphan filter from dropping anything while the guard lives: for the time in which

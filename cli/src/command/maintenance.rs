@@ -136,6 +136,7 @@ pub(super) fn claim(dir: &Path, _: &WriteToken) -> Result<(KeepOwner, Engine), C
         EngineError::Locked { .. } => in_use(dir),
         source => InspectError::Open { place: dir.display().to_string(), source }.into(),
     })?;
+    engine.collect_orphans();
     Ok((owner, engine))
 }
 

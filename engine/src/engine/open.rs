@@ -93,9 +93,6 @@ impl Parts {
         let db = open(&self).map_err(|error| explain_open(dir, error))?;
         let db = Db::resolve(db)?;
         let is_owner = matches!(mode, Mode::Owner);
-        if is_owner {
-            self.orphans.arm(&db);
-        }
         // Only the owner knows of every write, so only it may keep what it has read.
         let rows = if is_owner { self.options.row_bytes } else { 0 };
         let bounds = Bounds { dirty: self.options.dirty_bytes, rows };

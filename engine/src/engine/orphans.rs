@@ -5,6 +5,9 @@
 //! longer, so no read finds them: they are orphans. Compactions reach every row sooner or later,
 //! and this filter tells them which to drop.
 //!
+//! Another program's keys may look like such rows by chance. So the filter drops nothing before
+//! [`crate::Engine::collect_orphans`].
+//!
 //! # Never too early
 //!
 //! A compaction filter ignores RocksDB's snapshots: a row that it drops is gone for all of them. So
@@ -84,7 +87,7 @@ pub(crate) fn descriptors(
 
 /// What the filters of one store share.
 pub(crate) struct OrphanControl {
-    /// Set once the store is open; filters of compactions that start earlier keep everything.
+    /// Set once orphans are collected; filters of compactions that start earlier keep everything.
     db: OnceLock<Weak<Db>>,
     readers: Arc<Readers>,
     /// Installs in progress.
@@ -125,6 +128,10 @@ impl OrphanControl {
     /// Lets filters begin. Weak, because RocksDB owns the filters and the handle owns RocksDB.
     pub(crate) fn arm(&self, db: &Arc<Db>) {
         let _ = self.db.set(Arc::downgrade(db));
+    }
+
+    pub(crate) fn is_armed(&self) -> bool {
+        self.db.get().is_some()
     }
 
     pub(crate) fn hold(&self) -> OrphanGuard<'_> {

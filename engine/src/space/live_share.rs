@@ -62,8 +62,11 @@ impl Engine {
         tombstones as f64 / entries.max(1) as f64
     }
 
-    /// Whether no record names the version of a collection's row.
+    /// Whether orphans are collected, and no record names the version of a collection's row.
     pub(crate) fn is_orphan(&self, row: &CollectionRow<'_>) -> Result<bool> {
+        if !self.0.orphans.is_armed() {
+            return Ok(false);
+        }
         let record = self.get_behind(Family::Metadata, &row.metadata_key)?;
         Ok(!orphans::carries(record.as_deref(), row.version))
     }

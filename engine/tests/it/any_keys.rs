@@ -1,9 +1,12 @@
-//! Family `metadata` is an ordered map for keys of any shape, not only for those of NeoKV.
+//! The store is an ordered map for keys of any shape, not only for those of NeoKV.
 
 use std::collections::BTreeMap;
 
 use neokv_engine::Family::Metadata;
-use neokv_engine::{Direction, Durability, Engine, EngineError, KeyRange, Options, Read};
+use neokv_engine::reclaim::ReclaimState;
+use neokv_engine::{Direction, Durability, Engine, EngineError, Family, KeyRange, Options, Read};
+
+use crate::support::{flush_and_compact, keys, set_clock, user};
 
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -91,4 +94,34 @@ fn threads_may_put_the_same_key() {
     let put_all = || (0..50).for_each(|value| engine.put(Metadata, "key", [value]).unwrap());
     std::thread::scope(|scope| (0..4).for_each(|_| _ = scope.spawn(put_all)));
     assert_eq!(*engine.get(Metadata, b"key").unwrap().unwrap(), [49]);
+}
+
+#[test]
+fn rows_that_look_like_orphans_stay_however_they_were_written() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+    // As under a Raft store, whose Regions have clocks.
+    set_clock(&engine, 100);
+    let mut value = vec![0; 1 << 20];
+    fastrand::fill(&mut value);
+    for family in [Family::Subkey, Family::ZsetScore] {
+        let key = |version| user("no record").score(version, 1.5, b"member");
+        engine.put(family, key(1), &value).unwrap();
+        let mut batch = engine.batch();
+        batch.put(family, key(2), &value);
+        engine.write(batch, Durability::Synced).unwrap();
+        let mut batch = engine.batch();
+        batch.put(family, key(3), &value);
+        engine.write_behind(vec![batch]).unwrap();
+        let mut batch = engine.log_batch();
+        batch.put(family, key(4), &value);
+        engine.write_log(batch, Durability::Synced).unwrap();
+    }
+    flush_and_compact(&engine);
+    assert_eq!(engine.reclaim(&mut ReclaimState::default()).unwrap(), 0, "nothing is dead");
+    drop(engine);
+    let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+    for family in [Family::Subkey, Family::ZsetScore] {
+        assert_eq!(keys(&engine, family, KeyRange::all(), Direction::Forward).len(), 4);
+    }
 }

@@ -15,7 +15,9 @@ pub fn options() -> Options {
 }
 
 pub fn open(dir: &Path) -> Engine {
-    Engine::open(dir, &options()).unwrap()
+    let engine = Engine::open(dir, &options()).unwrap();
+    engine.collect_orphans();
+    engine
 }
 
 /// A store of this format level after many small syncs: from level 5 on its log is padded.

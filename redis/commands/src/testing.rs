@@ -68,6 +68,7 @@ impl Bench {
     pub fn new() -> Bench {
         let dir = tempfile::tempdir().unwrap();
         let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+        engine.collect_orphans();
         crate::keyspace::lock_index::LockIndex::of(&engine).unwrap();
         let descriptor = Arc::new(Descriptor {
             id: REGION,

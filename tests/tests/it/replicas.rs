@@ -222,6 +222,7 @@ fn settle(replicas: &[Replica], network: &LocalTransport) {
 /// What the files of a stopped node hold: all rows of users' data, and how far the log was applied.
 fn rows(data: &Path) -> Vec<(Family, Vec<u8>, Vec<u8>)> {
     let engine = Engine::open(data, &Options::default()).unwrap();
+    engine.collect_orphans();
     let mut rows = Vec::new();
     for family in Family::DATA {
         // What no reader can see any more goes.

@@ -61,6 +61,7 @@ fn a_directory_of_format_1_opens_whole() {
 
     // The orphan filter must keep the chunks that the migration wrote.
     let engine = Engine::open(&data, &Options::default()).unwrap();
+    engine.collect_orphans();
     engine.compact(Family::Subkey, &neokv_engine::KeyRange::all()).unwrap();
     drop(engine);
     server.restart().unwrap();

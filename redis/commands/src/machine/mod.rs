@@ -67,7 +67,7 @@ use neokv_encoding::proto::write_command::Kind;
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_encoding::{hlc, level};
-use neokv_engine::{Batch, EngineError, KeyRange, Read, RowKeys};
+use neokv_engine::{Batch, Engine, EngineError, KeyRange, Read, RowKeys};
 use neokv_raftstore::{
     ApplyContext, ApplyError, Outcome, RegionEvent, SplitMix64, Stamp, StateMachine,
 };
@@ -130,6 +130,12 @@ impl StateMachine for RedisMachine {
     type Command = LogCommand;
     type Reply = Reply;
     type Pending = ();
+
+    /// A delete leaves the rows of a collection to the engine.
+    fn loaded(&self, engine: &Engine, _: &Descriptor) -> Result<(), EngineError> {
+        engine.collect_orphans();
+        Ok(())
+    }
 
     fn weight(&self, command: &LogCommand) -> usize {
         command.weight()

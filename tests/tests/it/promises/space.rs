@@ -190,6 +190,7 @@ fn the_space_of_a_deleted_key_comes_back_with_compaction() {
     until("the purge of the log", || info(&mut c, "raft", "raft_log_bytes") < 2 << 20);
     assert!(server.terminate().unwrap().success());
     let engine = Engine::open(server.data(), &Options::default()).unwrap();
+    engine.collect_orphans();
     for family in Family::ALL {
         engine.compact(family, &KeyRange::all()).unwrap();
     }
