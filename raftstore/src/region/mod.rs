@@ -419,13 +419,13 @@ impl<M: StateMachine> FailureHandler<M> {
     pub(crate) fn panicked(&self, what: &str, why: &str) {
         metrics::PANICS.add(1);
         let why = format!("internal error: {what} panicked: {why}");
-        tracing::error!(region = self.region, why, "Region stopped after a failure");
+        tracing::error!(region = self.region, why, "Region stopped after a panic");
         self.published.panicked(&why);
         self.proposer.close();
     }
 
     fn stop(&self, why: &str) {
-        tracing::error!(region = self.region, why, "Region stopped after a panic");
+        tracing::error!(region = self.region, why, "Region stopped after a failure");
         self.published.stop(why);
         // Nothing that waits gets an answer from the group any more.
         self.proposer.close();
