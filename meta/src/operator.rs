@@ -277,7 +277,10 @@ impl Operator {
             let Some((next, step)) = step else { return Err(self.not_ours(region)) };
             step.apply(&mut peers).ok_or_else(|| self.not_ours(region))?;
             done += next + 1;
-            changes += 1;
+            // A promotion and its removal may be a single entry of the log.
+            if self.removal_with(*step).is_none() || self.shows(&peers, &region.descriptor.peers) {
+                changes += 1;
+            }
         }
     }
 

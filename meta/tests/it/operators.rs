@@ -166,3 +166,22 @@ fn a_promotion_that_removes_a_peer_is_not_sent_to_that_peer() {
     assert_eq!(next(&operator, "1! 2 3* 5l", 1), "lead 2");
     assert!(next(&operator, "1! 2! 3* 5l", 1).starts_with("stale: store 3 now leads"));
 }
+
+#[test]
+fn a_voter_that_is_swapped_in_one_entry_completes_the_move() {
+    let before = seen("1* 2", 0);
+    let steps = vec![
+        Step::AddLearner { store: 5 },
+        Step::Promote { store: 5 },
+        Step::Remove { peer: 702, store: 2 },
+    ];
+    let epoch = before.descriptor.epoch;
+    let proposal = Proposal { region: 7, epoch, steps, reason: String::new() };
+    let operator = proposal.begin(&before, DEADLINE).unwrap();
+    let next = |text, changes| describe(operator.advance(&seen(text, changes), NOW));
+    assert_eq!(next("1* 2 5l", 1), "promote 5");
+    // Every quorum of the old two voters meets every quorum of the new two.
+    assert_eq!(next("1* 5", 2), "done");
+    assert!(next("1* 5", 1).starts_with("stale"));
+    assert!(next("1* 2 5", 1).starts_with("stale"));
+}
