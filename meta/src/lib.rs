@@ -9,6 +9,7 @@
 //! | `observe` | the HTTP endpoint, health and the log, of all servers |
 //! | `secret` | the file of the cluster secret, of all servers |
 //! | [`ports`] | when internal ports may be unprotected, of all servers |
+//! | [`owner`] | whose a data directory is, of all servers |
 //! | `words` | numbers in sentences |
 //! | [`api`] | the messages of the API |
 //! | [`cluster`] | what is known at one instant |
@@ -51,6 +52,7 @@ mod meters;
 pub mod node;
 pub mod observe;
 pub mod operator;
+pub mod owner;
 pub mod placement;
 pub mod plan;
 pub mod ports;

@@ -53,6 +53,7 @@ use crate::observe::Export;
 use crate::observe::health;
 use crate::observe::process::ThisProcess;
 use crate::observe::troubles::{self, Troubles};
+use crate::owner::{self, Owner, WrongOwner};
 use crate::ports::{ADVICE, BYPASSED};
 use crate::registry::{MetaError, Registry};
 use crate::service::MetaService;
@@ -86,6 +87,14 @@ pub enum NodeError {
         dir: String,
         /// Why.
         source: EngineError,
+    },
+    /// The directory is that of another kind of server.
+    #[error("cannot open {dir}: {source}; {}", owner::ADVICE)]
+    WrongOwner {
+        /// The directory.
+        dir: String,
+        /// Whose it is.
+        source: WrongOwner,
     },
     /// The directory has no records, and nobody said that there shall be none.
     #[error(
@@ -384,7 +393,10 @@ async fn follow_level(store: Store<MetaMachine>, mut stop: watch::Receiver<bool>
 }
 
 fn open_engine(config: &Config) -> Result<Engine, NodeError> {
-    let at = |source| NodeError::Directory { dir: config.dir.display().to_string(), source };
+    let dir = || config.dir.display().to_string();
+    owner::check(&config.dir, Owner::MetaServer)
+        .map_err(|source| NodeError::WrongOwner { dir: dir(), source })?;
+    let at = |source| NodeError::Directory { dir: dir(), source };
     // Records of a large cluster are a few megabytes.
     let options = Options {
         block_cache_bytes: 8 << 20,

@@ -45,6 +45,7 @@ use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Engine, EngineError};
 use neokv_meta::observe;
 use neokv_meta::observe::process::ThisProcess;
+use neokv_meta::owner::Owner;
 use neokv_raftstore::inspection::Inspection;
 use neokv_raftstore::task;
 use neokv_raftstore::{ReadError, Region, Store, StoreError};
@@ -103,6 +104,9 @@ impl Node {
     /// # Errors
     /// The directory is in use, of another format, of another store, damaged, or cannot be written.
     pub async fn open(settings: Settings, deployment: Deployment) -> Result<Node, NodeError> {
+        if deployment.stands_alone {
+            Directory::check_owner(&settings.config, Owner::Standalone).await?;
+        }
         let directory = Directory::open(&settings.config).await?;
         Node::open_in(directory, settings, deployment).await
     }

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use neokv_meta::observe::{health, systemd};
-
 use futures_util::future::BoxFuture;
+use neokv_meta::observe::{health, systemd};
+use neokv_meta::owner::Owner;
 
 use crate::cluster::{Membership, protection};
 use crate::config::{DamagedLog, Program, Settings};
@@ -71,6 +71,7 @@ pub(crate) async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeE
         settings.config.damaged_log = DamagedLog::Refuse;
     }
     protection::check(&settings.config)?;
+    Directory::check_owner(&settings.config, Owner::Store).await?;
     let directory = Directory::open(&settings.config).await?;
     health::starting("joining the cluster through the meta servers");
     let membership = Membership::join(&mut settings.config, &directory).await?;

@@ -10,9 +10,10 @@ use neokv_encoding::meta::proto;
 use neokv_raftstore::state_file::StateFile;
 
 use super::Config;
+use crate::owner::BOOTSTRAP_FILE;
 
 fn file(config: &Config) -> StateFile {
-    StateFile::new(&config.dir, "bootstrap")
+    StateFile::new(&config.dir, BOOTSTRAP_FILE)
 }
 
 /// Saves the options of a run with `--bootstrap`, or deletes them once the cluster exists.

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::kept::KeptFile;
 
 /// Name of the file in the data directory.
-pub const FILE: &str = "routes";
+pub const FILE: &str = neokv_meta::owner::ROUTES_FILE;
 
 /// How long routes count as current after a heartbeat. There is one every second.
 const CURRENT: Duration = Duration::from_secs(2);

@@ -18,7 +18,7 @@ use crate::peers::topology::{LocalTopology, Topology};
 use crate::process::identity::NodeIdentity;
 
 /// The id of a store that stands alone.
-const STANDALONE: u64 = 1;
+const STANDALONE: u64 = neokv_meta::owner::STANDALONE_STORE;
 
 /// Makes the topology of a node whose store is open.
 pub type TopologySource =

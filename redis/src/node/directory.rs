@@ -16,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 use neokv_encoding::identity::Identity;
 use neokv_encoding::level::FLOOR;
 use neokv_engine::{Engine, EngineError, Options};
+use neokv_meta::owner::{self, Owner};
 use neokv_raftstore::fence::{Fence, FenceError};
 use neokv_raftstore::monitor::Monitor;
 use neokv_raftstore::{ActiveLevel, Clock};
@@ -70,6 +71,15 @@ impl Directory {
             Ok(Directory { config, engine, known, observers, level, clock, run })
         });
         opening.await.map_err(|error| NodeError::Crashed(error.to_string()))?
+    }
+
+    /// Refuses the directory of another kind of server, before anything in it changes.
+    pub(crate) async fn check_owner(config: &Config, expected: Owner) -> Result<(), NodeError> {
+        let dir = config.dir.clone();
+        let checking = neokv_raftstore::spawn_blocking(move || {
+            owner::check(&dir, expected).map_err(|source| NodeError::WrongOwner { dir, source })
+        });
+        checking.await.map_err(|error| NodeError::Crashed(error.to_string()))?
     }
 
     /// Whose it is, if it is somebody's.

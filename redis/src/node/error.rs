@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use neokv_engine::EngineError;
+use neokv_meta::owner::WrongOwner;
 use neokv_raftstore::StoreError;
 use neokv_raftstore::transport::grpc::GrpcError;
 
@@ -62,6 +63,14 @@ pub enum NodeError {
         dir: PathBuf,
         /// Why.
         source: EngineError,
+    },
+    /// The data directory is that of another kind of server.
+    #[error("cannot open the data directory {}: {source}", dir.display())]
+    WrongOwner {
+        /// The directory.
+        dir: PathBuf,
+        /// Whose it is.
+        source: WrongOwner,
     },
     /// The Raft store in the directory cannot be opened.
     #[error(transparent)]
@@ -199,6 +208,9 @@ impl NodeError {
             NodeError::Directory { dir, source } => {
                 (format!("data directory {}", dir.display()), source.to_string())
             }
+            NodeError::WrongOwner { dir, source } => {
+                (format!("data directory {}", dir.display()), source.to_string())
+            }
             NodeError::Listen(error) | NodeError::SentinelPort(error) => {
                 (format!("address {}", error.address), error.source.to_string())
             }
@@ -239,6 +251,7 @@ impl NodeError {
             }
             NodeError::Stale { .. } | NodeError::FoundStale { .. } => STALE,
             NodeError::ClockJump { .. } => CLOCK_JUMP,
+            NodeError::WrongOwner { .. } => neokv_meta::owner::ADVICE,
             NodeError::UnprotectedPort { .. } => neokv_meta::ports::ADVICE,
             NodeError::Directory { source, .. } => match source {
                 EngineError::Locked { .. } => "stop the other process, or use a different --dir",

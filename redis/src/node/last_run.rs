@@ -24,7 +24,7 @@ use neokv_raftstore::{SystemTimeSource, TimeSource};
 use super::NodeError;
 
 /// Name of the file in the data directory.
-const FILE: &str = "last-run";
+const FILE: &str = neokv_meta::owner::LAST_RUN_FILE;
 
 /// How often the file is written while the server runs.
 const INTERVAL: Duration = Duration::from_secs(3600);

@@ -82,6 +82,8 @@ mod offline;
 #[cfg(test)]
 mod oracle;
 #[cfg(test)]
+mod owners;
+#[cfg(test)]
 mod permissions;
 #[cfg(test)]
 mod planted;
