@@ -68,9 +68,13 @@ pub struct Config {
     pub clock: Clock,
     /// The format level that entries may use.
     pub level: ActiveLevel,
-    /// Keeps a stale directory from voting. The transport must have the same one. `None`: every
-    /// directory is trusted.
+    /// Keeps an emptied or stale directory from voting. With `None` the store opens its own, which
+    /// works over any transport, and [`Store::config`](crate::Store::config) shows it. Set one only
+    /// if another service vouches for directories; the gRPC settings must then have the same one.
     pub fence: Option<Arc<Fence>>,
+    /// Makes the store's own fence accept this directory unchecked, although it may be an old copy
+    /// or have been emptied. **Acknowledged writes can be lost.** Set it for one start only.
+    pub trust_directory: bool,
     /// Probes the other stores, and keeps this one from leading with a wrong clock or a stalled
     /// disk. It must have the same `clock`. `None`: nothing is probed.
     pub monitor: Option<Arc<Monitor>>,
@@ -119,7 +123,8 @@ pub struct Config {
     /// Bytes of recent entries that one Region keeps in memory, so that neither replication nor
     /// apply reads the engine.
     pub tail_bytes: usize,
-    /// Bytes of recent entries that all Regions keep in memory together.
+    /// Bytes of recent entries that all Regions keep in memory together. As many again, and at
+    /// least 6 MiB, may be on their way to each apply thread and to each other store.
     pub tails_bytes: usize,
     /// Bytes of applied log to keep, in all Regions together. Above it the largest logs are purged.
     pub log_bytes: u64,
@@ -204,6 +209,7 @@ impl Config {
             clock: Clock::default(),
             level: ActiveLevel::newest(),
             fence: None,
+            trust_directory: false,
             monitor: None,
             stall_timeout: Duration::from_secs(3),
             execution: Execution::Threads,

@@ -327,5 +327,6 @@ pub(crate) fn change_of(entry: &Entry) -> Option<Change> {
         EntryPayload::Normal(Data::Admin { epoch, command }) => {
             Some(Change::Admin { epoch: *epoch, command: (**command).clone() })
         }
+        EntryPayload::Normal(Data::Deferred { .. }) => unreachable!("a command was not loaded"),
     }
 }

@@ -137,9 +137,15 @@ impl ApplyPool {
         }
     }
 
+    /// The number of a Region's thread.
+    pub(crate) fn thread_of(&self, region: u64) -> usize {
+        let threads = if self.queues.is_empty() { self.simulated.len() } else { self.queues.len() };
+        place_of(region, threads)
+    }
+
     /// A Region's way to its thread.
     pub(crate) fn lane(&self, region: u64) -> Lane {
-        let queue = self.queues.get(place_of(region, self.queues.len())).cloned();
+        let queue = self.queues.get(self.thread_of(region)).cloned();
         let lanes = Arc::clone(&self.lanes);
         let simulated = self.simulated.get(place_of(region, self.simulated.len())).cloned();
         Lane { queue, simulated, writer: self.writer.clone(), is_short_here: false, lanes }

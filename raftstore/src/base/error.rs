@@ -229,6 +229,15 @@ pub enum StoreError {
         /// Family and first key of each range with such rows.
         found: Vec<(Family, Vec<u8>)>,
     },
+    /// The directory has forgotten what this store has promised: it was emptied, or is an old copy.
+    #[error(
+        "{why}; start the store on its most recent directory, or replace it by a store with a new \
+         id and an empty directory"
+    )]
+    Stale {
+        /// What is known against it.
+        why: String,
+    },
     /// An entry of a Raft log is not where it must be.
     #[error("the Raft log of Region {region} is corrupt at index {index}: {why}")]
     DamagedLog {
@@ -332,6 +341,7 @@ impl StoreError {
             | Self::Record { .. }
             | Self::Missing { .. }
             | Self::UnknownRows { .. }
+            | Self::Stale { .. }
             | Self::DamagedLog { .. } => Action::Stop,
             Self::Create { .. } => Action::FixInput,
             Self::StaleEpoch { .. } | Self::NotLeader { .. } => Action::Elsewhere,

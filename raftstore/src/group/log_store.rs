@@ -1,4 +1,6 @@
 //! What Raft wants from a log, on top of [`GroupLog`] and [`LogWriter`].
+//!
+//! Raft never reads a large command: see [`crate::log::deferred`].
 
 use std::fmt::Debug;
 use std::io;
@@ -46,7 +48,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
         let (start, end) = bounds(&range);
-        self.log.read(start, end, usize::MAX).await
+        self.log.read_deferred(start, end, usize::MAX).await
     }
 
     async fn limited_get_log_entries(
@@ -54,7 +56,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.log.read(start, end, READ_BYTES).await
+        self.log.read_deferred(start, end, READ_BYTES).await
     }
 
     /// Raft applies what this returns. An entry that is committed and not in the log would be left
@@ -72,7 +74,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
             if start >= end {
                 return None;
             }
-            let read = log.read(start, end, READ_BYTES).await;
+            let read = log.read_deferred(start, end, READ_BYTES).await;
             match read.and_then(|entries| expect_start(entries, &log, start)) {
                 Ok(entries) if entries.is_empty() => None,
                 Ok(entries) => {

@@ -22,6 +22,7 @@
 
 use std::collections::VecDeque;
 use std::future::{Future, ready};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +41,8 @@ use super::pace::Pace;
 use crate::base::backoff::Backoff;
 use crate::health::monitor::Ineligible;
 use crate::inspection::{EventKind, Outcome, Recorder, Request, Sent};
+use crate::log::GroupLog;
+use crate::log::deferred::{CommandLoader, Consumer, LoadBudgets, Share};
 use crate::snapshot::{self, SendError, SendLimits, SnapshotData};
 use crate::state::published::{OutgoingSnapshot, Published};
 use crate::state::types::{LogId, StoreNode, TypeConfig, Vote};
@@ -56,6 +59,8 @@ pub(crate) struct PeerConnections {
     pub(crate) sender: Sender,
     pub(crate) sending: Arc<SendLimits>,
     pub(crate) pace: Arc<Pace>,
+    pub(crate) log: Arc<GroupLog>,
+    pub(crate) load_budgets: Arc<LoadBudgets>,
     pub(crate) published: Arc<Published>,
     /// Told when another member does not know this peer.
     pub(crate) unlisted: Unlisted,
@@ -74,6 +79,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerConnections {
             appends: MessageKind::Append,
             peer: target,
             known: Known::new(),
+            commands: self.load_budgets.loader(&self.log, Consumer::Store(node.store)),
             pace: Arc::clone(&self.pace),
             events: Arc::clone(&self.published.events),
             published: Arc::clone(&self.published),
@@ -85,6 +91,12 @@ impl RaftNetworkFactory<TypeConfig> for PeerConnections {
     async fn new_heartbeat_client(&mut self, target: u64, node: &StoreNode) -> PeerConnection {
         PeerConnection { appends: MessageKind::Heartbeat, ..self.new_client(target, node).await }
     }
+}
+
+/// An append with its commands.
+struct Loaded {
+    request: AppendEntriesRequest<TypeConfig>,
+    share: Share,
 }
 
 /// What has become of one append of a stream.
@@ -135,6 +147,7 @@ pub(crate) struct PeerConnection {
     appends: MessageKind,
     peer: u64,
     known: Known,
+    commands: CommandLoader,
     pace: Arc<Pace>,
     events: Arc<Recorder>,
     published: Arc<Published>,
@@ -219,8 +232,16 @@ impl PeerConnection {
         }
     }
 
+    /// Waits for the memory of an append's commands, and loads them.
+    async fn load(&self, mut request: AppendEntriesRequest<TypeConfig>) -> io::Result<Loaded> {
+        let share = self.commands.load(&mut request.entries).await?;
+        Ok(Loaded { request, share })
+    }
+
     /// Sends one append of a stream, without the entries that the follower is known to have.
-    async fn append_next(&self, mut request: AppendEntriesRequest<TypeConfig>) -> AppendOutcome {
+    async fn append_next(&self, loaded: io::Result<Loaded>) -> AppendOutcome {
+        let Loaded { mut request, share: _until_answered } =
+            loaded.map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
         let prev = request.prev_log_id;
         self.known.strip(&mut request);
         let answer = self.append(&request).await?;
@@ -304,7 +325,7 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> AppendOutcome {
-        self.append_next(request).await
+        self.append_next(self.load(request).await).await
     }
 
     fn stream_append<'s, S>(
@@ -324,17 +345,17 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
             }
             _ => requests.right_stream(),
         };
-        // One at a time, so that a question does not let later appends overtake.
+        // One at a time, so that a question or a load does not let later appends overtake.
         let requests = requests.then(move |request| {
             unanswered.lock().push_back(!request.entries.is_empty());
             async move {
                 if Known::concerns(&request) {
                     Box::pin(connection.ask_about(&request)).await;
                 }
-                request
+                connection.load(request).await
             }
         });
-        let sent = requests.map(|request| connection.append_next(request));
+        let sent = requests.map(|loaded| connection.append_next(loaded));
         let told = sent.buffered(IN_FLIGHT).scan(answers, |answers, answer: AppendOutcome| {
             ready((!answers.is_over).then(|| answers.tell(answer)))
         });

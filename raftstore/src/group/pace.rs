@@ -292,7 +292,7 @@ impl Paced {
 }
 
 fn is_command(entry: &Entry) -> bool {
-    matches!(entry.payload, EntryPayload::Normal(Data::Command { .. }))
+    matches!(entry.payload, EntryPayload::Normal(Data::Command { .. } | Data::Deferred { .. }))
 }
 
 impl Drop for Paced {

@@ -27,6 +27,7 @@ use crate::base::blocking::blocking;
 use crate::base::error::StoreError;
 use crate::inspection::EventKind;
 use crate::log::LogWriter;
+use crate::log::deferred::CommandLoader;
 use crate::machine::StateMachine;
 use crate::snapshot::{SnapshotData, Snapshots};
 use crate::state::published::Published;
@@ -38,7 +39,7 @@ use crate::state::types::{
 /// Entries handed to the apply thread at a time.
 const CHUNK_ENTRIES: usize = 1024;
 /// Bytes handed to the apply thread at a time.
-const CHUNK_BYTES: usize = 8 << 20;
+const CHUNK_BYTES: usize = 2 << 20;
 
 /// An apply of so few entries is short.
 const SHORT_ENTRIES: usize = 8;
@@ -100,6 +101,7 @@ pub(crate) struct Adapter {
     published: Arc<Published>,
     writer: LogWriter,
     lane: Lane,
+    commands: CommandLoader,
     preloader: Option<Preloader>,
     /// Dropped with the adapter: Raft's worker drains its queue before it lets go, and a store that
     /// ends must wait.
@@ -108,17 +110,18 @@ pub(crate) struct Adapter {
 
 impl Adapter {
     /// Joins a Region's apply and its thread; `snapshots` are the Region's, `writer` writes its
-    /// log, `alive` is dropped at the end.
+    /// log, `commands` loads from it, `alive` is dropped at the end.
     pub(crate) fn new<M: StateMachine>(
         applier: Arc<Applier<M>>,
         snapshots: Arc<Snapshots<M>>,
         writer: LogWriter,
         lane: Lane,
+        commands: CommandLoader,
         alive: Option<oneshot::Sender<()>>,
     ) -> Adapter {
         let published = Arc::clone(&applier.parts().published);
         let replica = Arc::new(ReplicaOf { applier, snapshots });
-        Adapter { replica, published, writer, lane, preloader: None, _alive: alive }
+        Adapter { replica, published, writer, lane, commands, preloader: None, _alive: alive }
     }
 
     /// The same adapter, which loads the rows of entries that were not proposed here.
@@ -177,6 +180,7 @@ impl RaftStateMachine<TypeConfig> for Adapter {
                 chunk.push(entry);
                 responders.push(responder);
             }
+            let _share = self.commands.load(&mut chunk).await?;
             if let Some(preloader) = preloader {
                 self.replica.load(preloader, &chunk).await;
             }

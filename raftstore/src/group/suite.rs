@@ -14,6 +14,7 @@ use super::{Adapter, LogStore};
 use crate::apply::ApplyPool;
 use crate::config::SyncMode;
 use crate::health::space::SpaceAlarm;
+use crate::log::deferred::{Consumer, LoadBudgets};
 use crate::log::writer::WriterParts;
 use crate::log::{GroupLog, LogWriter, TailBudget, TailLimits};
 use crate::snapshot::{SnapshotData, Snapshots};
@@ -106,13 +107,20 @@ impl StoreBuilder<TypeConfig, LogStore, WithoutGaps, Guard> for Builder {
         let applier = testing::applier(&engine, 0);
         let limits = TailLimits { bytes: 1 << 20, budget: TailBudget::new(1 << 20) };
         let published = Arc::clone(&applier.parts().published);
-        let log = GroupLog::open(&engine, 1, 0, limits, published).unwrap();
+        let log = Arc::new(GroupLog::open(&engine, 1, 0, limits, published).unwrap());
+        let commands = LoadBudgets::new(0).loader(&log, Consumer::ApplyThread(0));
         let passing = dir.path().join("snapshots");
         let machine = Arc::clone(&applier.parts().machine);
         let snapshots = Snapshots::new(engine, machine, 1, passing, Ownership::default());
-        let adapter =
-            Adapter::new(applier, Arc::new(snapshots), writer.clone(), pool.lane(1), None);
-        let store = LogStore::new(Arc::new(log), writer.clone(), 0);
+        let adapter = Adapter::new(
+            applier,
+            Arc::new(snapshots),
+            writer.clone(),
+            pool.lane(1),
+            commands,
+            None,
+        );
+        let store = LogStore::new(log, writer.clone(), 0);
         Ok((Guard { pool, writer, _dir: dir }, store, WithoutGaps(adapter)))
     }
 }

@@ -29,7 +29,11 @@
 //!
 //! Anything else is taken for a power failure, in which machines go dark seconds apart. Waiting
 //! then would turn the loss of one machine into an outage.
+//!
+//! A store without meta servers has a fence of its own, and exchanges the same facts in a
+//! `greeting`.
 
+mod greeting;
 mod neighbours;
 #[cfg(test)]
 mod tests;
@@ -49,6 +53,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::watch;
 
+pub(crate) use self::greeting::Greeting;
 use self::waiver::Waiver;
 use crate::base::clock::Clock;
 use crate::base::random::SplitMix64;
@@ -121,11 +126,14 @@ pub(crate) struct Witnessed {
     sequence: AtomicU64,
     /// The mark that counts until then.
     previous: Option<Mark>,
+    /// Whether a greeting has brought a mark of this run to the disk.
+    is_saved: AtomicBool,
 }
 
 impl Witnessed {
     fn new(run: Mark, previous: Option<Mark>) -> Arc<Witnessed> {
-        Arc::new(Witnessed { sequence: AtomicU64::new(run.sequence), run, previous })
+        let sequence = AtomicU64::new(run.sequence);
+        Arc::new(Witnessed { sequence, run, previous, is_saved: AtomicBool::new(false) })
     }
 
     /// A frame with this sequence number has arrived.
@@ -401,6 +409,6 @@ pub fn stale_reason(store: u64, missing: &Mark) -> String {
     format!(
         "the directory of store {store} is stale: it lacks write {sequence} of incarnation \
          {incarnation:016x}. The cluster has already seen that write, so the directory is an old \
-         copy or a clone"
+         copy or a clone, or was emptied"
     )
 }

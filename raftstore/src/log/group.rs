@@ -19,28 +19,25 @@
 //! writer *behind* the entries that it names ([`GroupLog::push`] takes it along), and a position
 //! that is found without its entry is ignored when the log is opened ([`trusted`]).
 
-use std::io;
+mod read;
+
 use std::sync::Arc;
 
-use bytes::Bytes;
 use neokv_encoding::family::Family;
-use neokv_encoding::key::{self, RaftStateKind};
+use neokv_encoding::key::RaftStateKind;
 use neokv_encoding::raft as stored;
-use neokv_engine::{Direction, Engine, Read};
+use neokv_engine::Engine;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::meter::Meter;
-use super::on_disk::{damaged, damaged_store, ends, log_range, record, trusted};
+use super::on_disk::{damaged_store, ends, log_range, record, trusted};
 use super::tail::{Tail, TailBudget};
-use crate::base::blocking::blocking;
 use crate::base::error::StoreError;
 use crate::inspection::EventKind;
 use crate::state::published::Published;
 use crate::state::types::Origin::Disk;
-use crate::state::types::{
-    Entry, LogId, Vote, entry_in, entry_kind, entry_weight, log_id_in, vote_in,
-};
+use crate::state::types::{Entry, LogId, Vote, entry_kind, entry_weight, log_id_in, vote_in};
 
 /// Entries read from the engine in one go, in bytes: bounds what a lagging follower or a restart
 /// costs in memory.
@@ -275,6 +272,9 @@ impl GroupLog {
             let applied_end = self.published.applied_index() + 1;
             state.tail.evict(0, stored_end.min(applied_end));
         }
+        if self.limits.budget.is_exhausted() {
+            state.tail.evict(0, stored_end);
+        }
         state.validate();
     }
 
@@ -336,100 +336,6 @@ impl GroupLog {
     /// Where to purge so that about so much remains; see [`Meter::cut`].
     pub(crate) fn cut(&self, bytes: u64, entries: u64, applied: u64) -> Option<u64> {
         self.state.lock().meter.cut(bytes, entries, applied)
-    }
-
-    /// Entries of `start..end`, as far as they are in the log, up to `limit` bytes but at least
-    /// one. Only the part that is no longer in memory blocks on the engine.
-    pub(crate) async fn read(
-        self: &Arc<Self>,
-        start: u64,
-        end: u64,
-        limit: usize,
-    ) -> io::Result<Vec<Entry>> {
-        loop {
-            let generation = self.state.lock().generation;
-            let read = self.read_once(start, end, limit).await;
-            // What looks like damage may be the trace of a truncation: entries that it removed are
-            // gone from the engine, and those that were appended after it are not there yet.
-            if read.is_ok() || self.state.lock().generation == generation {
-                return read;
-            }
-        }
-    }
-
-    async fn read_once(
-        self: &Arc<Self>,
-        start: u64,
-        end: u64,
-        limit: usize,
-    ) -> io::Result<Vec<Entry>> {
-        let (start, end, cold_end) = {
-            let state = self.state.lock();
-            let start = start.max(state.first);
-            let end = end.min(state.last.map_or(0, |id| id.index + 1));
-            let first = state.tail.first().unwrap_or(u64::MAX);
-            if start >= end {
-                return Ok(Vec::new());
-            }
-            if start >= first {
-                return Ok(state.tail.read(start, end, limit));
-            }
-            (start, end, end.min(first))
-        };
-        let log = Arc::clone(self);
-        let mut entries = blocking(move || log.read_engine(start, cold_end, limit)).await??;
-        // The rest is in memory, unless it was evicted or truncated while we read.
-        let read_end = entries.last().map_or(start, |entry| entry.log_id.index + 1);
-        if read_end == cold_end && cold_end < end {
-            let bytes: usize = entries.iter().map(entry_weight).sum();
-            let state = self.state.lock();
-            if bytes < limit && state.tail.first() <= Some(cold_end) {
-                entries.extend(state.tail.read(cold_end, end, limit - bytes));
-            }
-        }
-        Ok(entries)
-    }
-
-    /// Entries from the engine. A hole means damage, unless the entries were purged while we read.
-    pub(crate) fn read_engine(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
-        let mut entries = Vec::new();
-        let mut bytes = 0;
-        let mut next = start;
-        let range = log_range(self.region, start, end);
-        let mut cursor = self
-            .engine
-            .cursor(Family::RaftLog, range, Direction::Forward)
-            .map_err(io::Error::other)?;
-        while next < end && bytes < limit {
-            let Some((key, value)) = cursor.next().map_err(io::Error::other)? else { break };
-            let (_, index) = key::decode_raft_log(key).map_err(io::Error::other)?;
-            if index != next {
-                break;
-            }
-            let entry = stored::Entry::decode(&Bytes::copy_from_slice(value));
-            let entry = entry_in(entry.map_err(io::Error::other)?);
-            if entry.log_id.index != index {
-                return Err(damaged(
-                    self.region,
-                    index,
-                    "the index in the entry does not match its key",
-                ));
-            }
-            bytes += entry_weight(&entry);
-            entries.push(entry);
-            next += 1;
-        }
-        let complete = next >= end || bytes >= limit;
-        if !complete && !self.is_gone(next) {
-            return Err(damaged(self.region, next, "the entry is missing"));
-        }
-        Ok(entries)
-    }
-
-    /// Whether `index` is outside the log by now.
-    fn is_gone(&self, index: u64) -> bool {
-        let state = self.state.lock();
-        index < state.first || state.last.is_none_or(|id| id.index < index)
     }
 }
 

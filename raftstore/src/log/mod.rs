@@ -21,9 +21,10 @@
 //!   leaders.
 //!
 //! Modules: [`tail`] the newest entries in memory, [`meter`] how much log there is, [`group`] one
-//! group's log as everybody sees it, [`writer`] the thread. The traits that Raft wants are in
-//! [`crate::group`].
+//! group's log as everybody sees it, [`deferred`] what Raft reads of it, [`writer`] the thread. The
+//! traits that Raft wants are in [`crate::group`].
 
+pub(crate) mod deferred;
 pub(crate) mod group;
 pub(crate) mod meter;
 mod on_disk;

@@ -18,30 +18,52 @@
 //! A store of a thousand Regions cannot give each of them megabytes. All tails count their bytes in
 //! one [`TailBudget`]. A tail keeps what its own limit allows while there is room in the budget;
 //! when there is none, a Region that appends gives up what has been applied, and a Region that has
-//! become idle gives up all of it.
+//! become idle gives up all of it. Where apply lags so far that the tails still reach
+//! [`OVERDRAFT`] times the budget, a Region that appends gives up all that the engine has.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
 use crate::state::types::{Entry, entry_weight};
+
+/// Entries that wait for apply may take the tails to this many times their budget.
+const OVERDRAFT: usize = 4;
+
+/// Reads of entries from the engine at the same time. Each holds whole blocks, however large.
+const ENGINE_READS: usize = 4;
 
 /// Bytes that the tails of all groups of a store hold together.
 #[derive(Debug)]
 pub(crate) struct TailBudget {
     limit: usize,
     used: AtomicUsize,
+    engine_reads: Arc<Semaphore>,
 }
 
 impl TailBudget {
     /// A budget of so many bytes.
     pub(crate) fn new(limit: usize) -> Arc<TailBudget> {
-        Arc::new(TailBudget { limit, used: AtomicUsize::new(0) })
+        let engine_reads = Arc::new(Semaphore::new(ENGINE_READS));
+        Arc::new(TailBudget { limit, used: AtomicUsize::new(0), engine_reads })
     }
 
     /// Whether the tails hold more than they should.
     pub(crate) fn is_exceeded(&self) -> bool {
         self.used() > self.limit
+    }
+
+    /// Whether the tails must give up even what waits for apply.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.used() > self.limit.saturating_mul(OVERDRAFT)
+    }
+
+    /// Waits until entries that no tail holds may be read from the engine.
+    pub(crate) async fn turn_to_read(&self) -> Option<OwnedSemaphorePermit> {
+        // It is never closed.
+        Arc::clone(&self.engine_reads).acquire_owned().await.ok()
     }
 
     /// Bytes held.

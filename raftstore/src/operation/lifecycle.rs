@@ -82,10 +82,14 @@ impl<M: StateMachine> Store<M> {
     /// peers as membership, and a log that begins after index 5. Every store of the descriptor does
     /// the same, so all replicas begin alike and no replica is special.
     ///
+    /// Only the other stores can tell a first start from an emptied directory. So the replica votes
+    /// once each other voter's store has checked this one, now or for an earlier Region.
+    ///
     /// # Errors
     ///
     /// [`StoreError::Create`] if the Region is here already, overlaps another one, or has no peer
-    /// on this store.
+    /// on this store. [`StoreError::Stale`] if another store knows an earlier directory of this
+    /// one; if that turns out later, the Region stops.
     pub async fn bootstrap(&self, descriptor: Descriptor) -> Result<Arc<Region<M>>, StoreError> {
         let store = Arc::clone(&self.0);
         let region = descriptor.id;
@@ -102,8 +106,14 @@ impl<M: StateMachine> Store<M> {
         let mine = descriptor.peers.iter().find(|peer| peer.store == store.config.store_id);
         let peer = mine.ok_or_else(|| refuse("the Region has no peer on this store"))?.id;
         let replica = Replica { peer, state: ReplicaState::Member, epoch: descriptor.epoch };
-        let new = Recorded { region, replica, descriptor: Some(descriptor) };
-        self.detached(region, async move { store.create(new).await }).await
+        let work = async move {
+            let awaited = store.await_voters(&descriptor).await?;
+            let new = Recorded { region, replica, descriptor: Some(descriptor) };
+            let created = store.create(new).await?;
+            store.greet_voters(&awaited).await?;
+            Ok(created)
+        };
+        self.detached(region, work).await
     }
 
     /// Creates an empty replica that knows nothing yet: the leader fills it with a snapshot. For a
@@ -161,6 +171,7 @@ impl<M: StateMachine> Inner<M> {
     /// Records a new replica and starts its group.
     async fn create(self: &Arc<Self>, new: Recorded) -> Result<Arc<Region<M>>, StoreError> {
         let _one_at_a_time = self.lifecycle.lock().await;
+        self.refuse_if_stale()?;
         self.finish_removal(&new).await?;
         let (store, recorded) = (Arc::clone(self), new.clone());
         let written = blocking(move || store.record_new(&recorded)).await;

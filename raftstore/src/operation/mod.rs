@@ -24,6 +24,7 @@
 //! | [`consistency`] | all replicas are compared | admin command |
 //! | [`cut`] | writes pause for a backup | none |
 //! | [`lifecycle`] | a replica is created, removed, remembered | none: this store's own records |
+//! | [`own_fence`] | an emptied or stale directory is kept from voting | none |
 //! | [`restart`] | a replica whose group has panicked starts again | none |
 //!
 //! A new operation is a new file, its line in [`Dispatch`], and its row in [`rule`]. None may
@@ -53,6 +54,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod membership;
 mod merge;
 pub(crate) mod open;
+mod own_fence;
 pub(crate) mod reconcile;
 pub(crate) mod replay;
 mod restart;

@@ -26,17 +26,21 @@ use std::sync::Arc;
 use futures_util::{StreamExt, stream};
 use neokv_encoding::region::ReplicaState;
 use neokv_engine::Engine;
+use tokio::sync::Notify;
 
 use crate::base::blocking::blocking;
 use crate::base::error::StoreError;
 use crate::base::task;
 use crate::config::{Config, Execution};
 use crate::machine::StateMachine;
-use crate::operation::{Dispatch, check_quorum, consistency, hibernate, step_down, takeover};
+use crate::operation::{
+    Dispatch, check_quorum, consistency, hibernate, own_fence, step_down, takeover,
+};
 use crate::snapshot::{self, Broken};
 use crate::state::records::{self, Recorded};
 use crate::store::{Inner, Store, disk_work, janitor};
 use crate::transport::Transport;
+use crate::transport::greeter::Greeter;
 
 /// Regions that are started at the same time.
 const STARTING: usize = 32;
@@ -47,20 +51,34 @@ impl<M: StateMachine> Store<M> {
     /// # Errors
     ///
     /// [`StoreError`] when a record is damaged, there are rows that no Region owns and nothing
-    /// explains ([`StoreError::UnknownRows`]), the directory is another store's, or the engine
-    /// fails. Nothing is served then. A Region that cannot start is not an error of its store:
-    /// [`Region::stopped`](crate::Region) says why.
+    /// explains ([`StoreError::UnknownRows`]), the directory is another store's or was found stale
+    /// ([`StoreError::Stale`]), or the engine fails. Nothing is served then. A Region that cannot
+    /// start is not an error of its store: [`Region::stopped`](crate::Region) says why.
     pub async fn open(
         engine: Engine,
         machine: Arc<M>,
-        config: Config,
+        mut config: Config,
         transport: Arc<dyn Transport>,
     ) -> Result<Store<M>, StoreError> {
+        let greeter = own_fence::open(&engine, &config).await?.map(|fence| {
+            config.fence = Some(Arc::clone(&fence));
+            Arc::new(Greeter {
+                store: config.store_id,
+                fence,
+                engine: engine.clone(),
+                transport: Arc::clone(&transport),
+                awaiting: Notify::new(),
+            })
+        });
         let inner = Inner::new(engine, machine, config, transport, Dispatch::of)?;
         let store = Store(inner);
         if let Err(error) = store.recover().await {
             store.shutdown().await;
             return Err(error);
+        }
+        if let Some(greeter) = greeter {
+            let greeter = Arc::clone(store.0.greeter.get_or_init(|| greeter));
+            task::spawn_on(&store.0.handle, own_fence::run(Arc::downgrade(&store.0), greeter));
         }
         task::spawn_on(&store.0.handle, janitor::run(Arc::downgrade(&store.0)));
         task::spawn_on(&store.0.handle, takeover::run(Arc::downgrade(&store.0)));

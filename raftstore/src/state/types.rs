@@ -50,6 +50,12 @@ pub(crate) enum Data {
         /// The change.
         command: Box<AdminCommand>,
     },
+    /// Stands for commands that were left in the log; see [`crate::log::deferred`]. It is never
+    /// stored, sent or applied.
+    Deferred {
+        /// Length of the state machine's bytes.
+        bytes: usize,
+    },
 }
 
 impl fmt::Display for Data {
@@ -57,6 +63,7 @@ impl fmt::Display for Data {
         match self {
             Self::Command { command, .. } => write!(f, "command of {} bytes", command.len()),
             Self::Admin { .. } => f.write_str("admin command"),
+            Self::Deferred { bytes } => write!(f, "deferred command of {bytes} bytes"),
         }
     }
 }
@@ -325,6 +332,7 @@ pub(crate) fn entry_out(entry: &Entry) -> stored::Entry {
         EntryPayload::Membership(membership) => {
             stored::Payload::Membership(config_out(Some(&entry.log_id), membership))
         }
+        EntryPayload::Normal(Data::Deferred { .. }) => unreachable!("a command was not loaded"),
     };
     stored::Entry { log_id: log_id_out(&entry.log_id), payload }
 }
@@ -334,6 +342,7 @@ pub(crate) fn entry_weight(entry: &Entry) -> usize {
     const OVERHEAD: usize = 64;
     match &entry.payload {
         EntryPayload::Normal(Data::Command { command, .. }) => command.len() + OVERHEAD,
+        EntryPayload::Normal(Data::Deferred { bytes }) => bytes + OVERHEAD,
         _ => OVERHEAD * 4,
     }
 }
@@ -342,7 +351,7 @@ pub(crate) fn entry_weight(entry: &Entry) -> usize {
 pub(crate) fn entry_kind(entry: &Entry) -> &'static str {
     match &entry.payload {
         EntryPayload::Blank => "blank",
-        EntryPayload::Normal(Data::Command { .. }) => "command",
+        EntryPayload::Normal(Data::Command { .. } | Data::Deferred { .. }) => "command",
         EntryPayload::Normal(Data::Admin { .. }) => "admin",
         EntryPayload::Membership(_) => "membership",
     }

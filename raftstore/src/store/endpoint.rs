@@ -59,7 +59,7 @@ use crate::state::types::{SnapshotMeta, TypeConfig, Vote, log_id_in, membership_
 use crate::transport::comparison::Consistency;
 use crate::transport::confirmation::{self, Verdict};
 use crate::transport::wire::{AppendAnswer, VoteAnswer, VoteQuestion, Writer};
-use crate::transport::{Endpoint, Message, MessageKind, TransportError, probe, wire};
+use crate::transport::{Endpoint, Message, MessageKind, TransportError, greeter, probe, wire};
 
 /// How long a message waits for its replica to start.
 const EARLY: Duration = Duration::from_millis(500);
@@ -67,20 +67,14 @@ const EARLY: Duration = Duration::from_millis(500);
 /// How long a heartbeat waits for Raft's own answer.
 const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(20);
 
+/// Why a fenced replica refuses a message.
+const UNCHECKED: &str = "the store's data directory has not passed the staleness check yet";
+
 impl<M: StateMachine> Endpoint for Inner<M> {
     fn receive(&self, message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let store = self.config.store_id;
         if message.kind == MessageKind::Probe {
-            let (now_ms, level) =
-                (self.config.clock.now_ms(), identity::format_level(&self.engine));
-            let answer = probe::answer_out(
-                message.body,
-                now_ms,
-                level,
-                self.engine.shortage(),
-                self.config.monitor.as_deref(),
-            );
-            return Box::pin(std::future::ready(Ok(answer)));
+            return self.answer_probe(message.body);
         }
         if message.kind == MessageKind::Confirm {
             let answer = confirmation::answer_out(message.body, |question| {
@@ -88,6 +82,11 @@ impl<M: StateMachine> Endpoint for Inner<M> {
                 region.map_or(Verdict::Unknown, |region| region.verdict(question.vote))
             });
             return Box::pin(std::future::ready(answer));
+        }
+        if matches!(message.kind, MessageKind::Vote | MessageKind::PreVote)
+            && self.is_unchecked(message.region)
+        {
+            return Box::pin(std::future::ready(Err(refused(store, &UNCHECKED))));
         }
         let handler = Handler {
             store,
@@ -154,6 +153,36 @@ impl<M: StateMachine> Endpoint for Inner<M> {
     }
 }
 
+impl<M: StateMachine> Inner<M> {
+    /// Whether a replica is empty, and no other store has greeted this one. Such a replica knows no
+    /// voters to await, and may stand in for a lost one under the same peer id.
+    fn is_unchecked(&self, region: u64) -> bool {
+        let is_empty =
+            self.directory.get(region).is_some_and(|it| it.descriptor().peers.is_empty());
+        is_empty && self.greeter.get().is_some_and(|it| it.fence.witnessed().is_empty())
+    }
+
+    /// Answers a probe, and the greeting in it.
+    fn answer_probe(&self, body: Bytes) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        let answer = probe::answer_out(
+            body.clone(),
+            self.config.clock.now_ms(),
+            identity::format_level(&self.engine),
+            self.engine.shortage(),
+            self.config.monitor.as_deref(),
+        );
+        let greeted = self.greeter.get().cloned().zip(greeter::greeting_in(body));
+        let Some((greeter, (from, greeting))) = greeted else {
+            return Box::pin(std::future::ready(Ok(answer)));
+        };
+        let store = self.config.store_id;
+        let is_neighbour = self.directory.stores().contains(&from);
+        let answering = async move { greeter.answer(from, is_neighbour, greeting, answer).await };
+        let answered = task::spawn_on(&self.handle, answering);
+        Box::pin(async move { answered.await.unwrap_or_else(|error| Err(refused(store, &error))) })
+    }
+}
+
 /// The replica that a message is for, if it is here or comes in a moment.
 async fn addressee<M: StateMachine>(
     directory: &Directory<M>,
@@ -200,8 +229,7 @@ impl<M: StateMachine> Handler<M> {
             | MessageKind::PreVote
                 if !region.sender.may_vote() =>
             {
-                Err(self
-                    .refused(&"the store's data directory has not passed the staleness check yet"))
+                Err(self.refused(&UNCHECKED))
             }
             MessageKind::Append => self.append(region, raft, message).await,
             // In a box, or every append would move the largest of their futures around.

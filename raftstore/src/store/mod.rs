@@ -15,7 +15,7 @@ mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -40,6 +40,7 @@ use crate::group::read::Confirmations;
 use crate::health::flow::FlowControl;
 use crate::health::space::SpaceAlarm;
 use crate::inspection::Sessions;
+use crate::log::deferred::LoadBudgets;
 use crate::log::writer::WriterParts;
 use crate::log::{LogWriter, TailBudget};
 use crate::machine::StateMachine;
@@ -52,6 +53,7 @@ use crate::snapshot::{Receiver, SendLimits};
 use crate::state::ownership::Ownership;
 use crate::state::records;
 use crate::transport::callers::Callers;
+use crate::transport::greeter::Greeter;
 use crate::transport::{Connected, Endpoint, Transport};
 
 /// Why a healthy Region has stopped.
@@ -118,6 +120,8 @@ pub(crate) struct Inner<M: StateMachine> {
     pub(crate) transport: Arc<dyn Transport>,
     /// The stores that have connections to this one.
     pub(crate) callers: Arc<Callers>,
+    /// Set if the store has a fence of its own.
+    pub(crate) greeter: OnceLock<Arc<Greeter>>,
     confirmations: Arc<Confirmations>,
     pub(crate) space: Arc<SpaceAlarm>,
     pool: ApplyPool,
@@ -126,6 +130,7 @@ pub(crate) struct Inner<M: StateMachine> {
     sending: Arc<SendLimits>,
     pub(crate) digesting: DigestLimits,
     tails: Arc<TailBudget>,
+    load_budgets: Arc<LoadBudgets>,
     quota: QueueQuota,
     flow: Arc<FlowControl>,
     rounds: Rounds,
@@ -364,6 +369,7 @@ impl<M: StateMachine> Inner<M> {
             digesting: DigestLimits::new(sending.pace()),
             sending,
             tails: TailBudget::new(config.tails_bytes),
+            load_budgets: LoadBudgets::new(config.tails_bytes),
             quota: QueueQuota::new(config.queue_bytes),
             flow: Arc::default(),
             ownership: Ownership::default(),
@@ -373,6 +379,7 @@ impl<M: StateMachine> Inner<M> {
             runtime: Mutex::new(runtime),
             quiet: RwLock::default(),
             callers: Arc::default(),
+            greeter: OnceLock::new(),
             sessions: Sessions::new(),
             free_bytes: AtomicU64::new(u64::MAX),
             restarts: Restarts::new(config.restart_pause),

@@ -21,6 +21,7 @@ use crate::group::propose::{EvaluationParts, Proposer, ProposerParts};
 use crate::group::read::{Asked, Confirmer, ReadRounds};
 use crate::group::{self, Adapter, LogStore, Pace, PeerConnections, Raft, Unlisted};
 use crate::inspection::{EventKind, Recorder};
+use crate::log::deferred::Consumer;
 use crate::log::{GroupLog, TailLimits};
 use crate::machine::{Leadership, StateMachine};
 use crate::region::{OperationTimeouts, Region};
@@ -258,15 +259,11 @@ impl<M: StateMachine> Inner<M> {
         let (applier, snapshots) = (Arc::clone(&region.applier), Arc::clone(&region.snapshots));
         let lane = self.pool.lane(id).with_short_here(config.stands_alone);
         let writer = self.writer.clone();
-        let adapter = Adapter::new(applier, snapshots, writer, lane, Some(alive))
+        let thread = Consumer::ApplyThread(self.pool.thread_of(id));
+        let commands = self.load_budgets.loader(&region.log, thread);
+        let adapter = Adapter::new(applier, snapshots, writer, lane, commands, Some(alive))
             .with_preloader(Preloader::new(Arc::clone(&self.loader), Arc::clone(&region.log)));
-        let links = PeerConnections {
-            sender: region.sender.clone(),
-            sending: Arc::clone(&self.sending),
-            pace: Arc::clone(&region.pace),
-            published: Arc::clone(&region.published),
-            unlisted: self.unlisted(id, peer),
-        };
+        let links = self.peer_connections(region);
         let settings = group::settings(config, id)?;
         let log = LogStore::new(Arc::clone(&region.log), self.writer.clone(), peer);
         *region.gone.lock() = Some(gone);
@@ -310,6 +307,18 @@ impl<M: StateMachine> Inner<M> {
             region.campaign().await?;
         }
         Ok(())
+    }
+
+    fn peer_connections(&self, region: &Region<M>) -> PeerConnections {
+        PeerConnections {
+            sender: region.sender.clone(),
+            sending: Arc::clone(&self.sending),
+            pace: Arc::clone(&region.pace),
+            log: Arc::clone(&region.log),
+            load_budgets: Arc::clone(&self.load_budgets),
+            published: Arc::clone(&region.published),
+            unlisted: self.unlisted(region.id, region.peer),
+        }
     }
 
     fn evaluation_parts(&self, region: &Region<M>) -> EvaluationParts<M> {

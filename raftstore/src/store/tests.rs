@@ -37,7 +37,8 @@ use crate::transport::wire::{Reader, Writer, append_out};
 use crate::transport::{Message, MessageKind, NoPeers, TransportError};
 
 async fn empty_store(dir: &std::path::Path) -> Store<Nothing> {
-    let config = Config::new(1, dir.join("snapshots"));
+    // The tests speak for the other stores, and greet nobody.
+    let config = Config { trust_directory: true, ..Config::new(1, dir.join("snapshots")) };
     let (engine, machine) = (testing::engine(dir), Arc::new(Nothing));
     Store::open(engine, machine, config, Arc::new(NoPeers)).await.unwrap()
 }

@@ -27,6 +27,7 @@
 pub(crate) mod callers;
 pub(crate) mod comparison;
 pub(crate) mod confirmation;
+pub(crate) mod greeter;
 pub mod grpc;
 pub(crate) mod link;
 pub mod local;
@@ -73,7 +74,8 @@ pub enum MessageKind {
     /// Commands of the application above, for a Region that the other store leads. The body is the
     /// application's, and so is the endpoint that understands it: Raft's refuses it.
     Command,
-    /// Asks a store for its clock and its health. It concerns no Region.
+    /// Asks a store for its clock and its health, or to check the sender's directory. It concerns
+    /// no Region.
     Probe,
     /// A step of a split or a merge that is no log entry.
     Reshape,

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Further bytes are ignored, so that a later release can add fields. The field of a probe
-//! and the last two of an answer may be missing.
+//! and the last two of an answer may be missing. A [greeting](super::greeter) follows both.
 
 use std::time::Duration;
 
@@ -57,7 +57,11 @@ pub(crate) fn answer_out(
 }
 
 fn answer_in(body: Bytes) -> Result<(u64, PeerStatus), TransportError> {
-    let mut from = Reader::new(body)?;
+    read_answer(&mut Reader::new(body)?)
+}
+
+/// Reads the fields of an answer, and leaves what follows them.
+pub(super) fn read_answer(from: &mut Reader) -> Result<(u64, PeerStatus), TransportError> {
     let (now_ms, max_level, level) = (from.u64()?, from.u32()?, from.u32()?);
     let is_eligible = from.flag()?;
     let address = String::from_utf8_lossy(&from.bytes()?).into_owned();

@@ -132,6 +132,24 @@ async fn a_group_replicates_loses_its_leader_and_takes_it_back() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_store_is_found_stale_without_a_fence_in_the_settings() {
+    let addresses = AddressTable::new();
+    let mut members = three(&addresses).await;
+    let first = leader(&members).await;
+    members[first].node.add(1, 1).await;
+    compare(&members[first].node, &members).await;
+    members.pop().unwrap().close().await;
+
+    let emptied = Member::open(tempfile::tempdir().unwrap(), 3, &addresses).await;
+    let refused = emptied.node.store.bootstrap(region_on(&[1, 2, 3])).await;
+    assert!(matches!(refused, Err(StoreError::Stale { .. })), "{refused:?}");
+    members.push(emptied);
+    for member in members {
+        member.close().await;
+    }
+}
+
 /// Opens stores 1 to 3 with so many Regions, all led by store 1.
 async fn led_by_one(regions: u16, tune: fn(&mut Config)) -> Vec<Member> {
     let addresses = AddressTable::new();

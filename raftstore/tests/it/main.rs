@@ -19,6 +19,7 @@ mod known_bugs;
 #[cfg(test)]
 #[path = "../../../tests/tests/it/length.rs"]
 mod length;
+mod lost_directories;
 mod many;
 mod node;
 mod overlap;

@@ -6,7 +6,7 @@ use neokv_tests::cluster::meta::Wish;
 use neokv_tests::cluster::{Node, sandbox};
 
 use crate::scenario::{Scenario, repeating};
-use crate::support::noise;
+use crate::support::{memory, noise};
 
 /// Size of a value.
 const VALUE: usize = 100_000;
@@ -59,4 +59,25 @@ fn a_slow_snapshot_catches_up_under_sustained_writes() {
     );
     assert_eq!(cluster.snapshots(new).unwrap(), 1);
     cluster.wait_until_well().unwrap();
+}
+
+#[test]
+fn catching_up_on_700_mib_stays_within_the_memory_of_every_store() {
+    const MEMORY: u64 = 256 << 20;
+    let mut cluster = Scenario::start(1, &["--memory=256mb"]);
+    cluster.stop(Node::Store(2)).unwrap();
+    let mut client = cluster.client();
+    for number in 0..700 {
+        let key = format!("large-{number}");
+        let value = noise(number, 1 << 20);
+        let mut outcomes = (0..5).map(|_| client.call(&key, &[b"SET", key.as_bytes(), &value]));
+        assert!(outcomes.any(|it| matches!(it, Outcome::Answered(Value::Simple(_)))), "{key}");
+    }
+    cluster.restart(2).unwrap();
+    cluster.wait_until_whole().unwrap();
+    cluster.compare_replicas().unwrap();
+    for store in 0..3 {
+        let peak = memory(cluster.server(store).unwrap(), "VmHWM:");
+        assert!(peak <= MEMORY, "store {store} has reached {} MiB", peak >> 20);
+    }
 }

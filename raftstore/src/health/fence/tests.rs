@@ -195,6 +195,8 @@ fn copied_store(witness: &Fence) -> tempfile::TempDir {
     descriptor.peers = [1, 2, 3].map(|id| Peer { id, store: id, role: PeerRole::Voter }).into();
     let mut batch = engine.log_batch();
     batch.put(Family::Region, key::region(1, RegionKind::Descriptor), descriptor.encode());
+    let replica = crate::testing::member(3);
+    batch.put(Family::Region, key::region(1, RegionKind::Replica), replica.encode());
     engine.write_log(batch, Durability::Synced).unwrap();
     fence.admit(1, &witness.introduction()).unwrap().advance(1);
     fence.save().unwrap();
