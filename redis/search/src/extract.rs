@@ -1,4 +1,8 @@
 //! From a document to what an index holds of it.
+//!
+//! Limits bound the time and memory that one document takes, but leave no document out. A field
+//! that does not fit is **oversized**: the index has a part of it or nothing, and lists the
+//! document as such, so that a search knows what it cannot tell from the index.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,17 +15,17 @@ use crate::definition::{Definition, Field, Flag, Type};
 use crate::error::{Error, Result, invalid, shown};
 use crate::geo::Place;
 use crate::json;
-use crate::keys::{entry, term_entry, vector_entry};
+use crate::keys::{entry, oversized_entry, term_entry, vector_entry};
 use crate::source::{Document, KeyType};
 use crate::text;
 use crate::vector::Space;
 use crate::words::parse_double;
 
 /// The limit on the indexed values of one document together.
-const MAX_DOCUMENT_BYTES: usize = 16 << 20;
+pub(crate) const MAX_DOCUMENT_BYTES: usize = 16 << 20;
 
 /// The limit on its different words, stems, tags and numbers.
-const MAX_ENTRIES: usize = 500_000;
+pub(crate) const MAX_ENTRIES: usize = 500_000;
 
 /// The limit on its vectors. The indexer links all of them in one step.
 const MAX_VECTORS: usize = 4096;
@@ -49,21 +53,26 @@ impl Definition {
     /// No write marks the time at which a field expires. So a document that is refused or invalid
     /// only until then is indexed now, and hidden meanwhile.
     pub(crate) fn extract(&self, key: &[u8], document: &Document) -> Result<Option<Extracted>> {
-        let mut changes = self.verdict_changes(key, document);
+        let mut filtered = self.filter.iter().flat_map(|filter| &filter.paths);
+        let has_verdict = !filtered.any(|path| document.at(path).any(|value| value.is_unread));
+        let mut changes = if has_verdict { self.verdict_changes(key, document) } else { vec![0] };
         let Some(from_ms) = changes.first() else { return Ok(None) };
         let (mut found, valid_ms) = self.extract_once_valid(key, &document.remainder(*from_ms))?;
+        if !has_verdict {
+            found.add(oversized_entry(WHOLE_KEY));
+        }
         if changes.len().is_multiple_of(2) {
             // The last change is a refusal, so the document is gone for good then.
-            found.add_deadline(changes.pop().unwrap_or(0), WHOLE_KEY)?;
+            found.add_deadline(changes.pop().unwrap_or(0), WHOLE_KEY);
         }
         // Changes before it is valid all happen then, and each two of them cancel out.
         let early = changes.partition_point(|time_ms| *time_ms <= valid_ms);
         changes.splice(..early, (!early.is_multiple_of(2)).then_some(valid_ms));
         if changes != [0] {
             // It starts hidden, and each deadline that passes shows or hides it.
-            found.add(term_entry(Kind::Missing, HIDDEN, b""))?;
+            found.add(term_entry(Kind::Missing, HIDDEN, b""));
             for time_ms in changes {
-                found.add_deadline(time_ms.max(1), HIDDEN)?;
+                found.add_deadline(time_ms.max(1), HIDDEN);
             }
         }
         Ok(Some(found))
@@ -99,27 +108,34 @@ impl Definition {
     }
 
     fn extract_valid(&self, key: &[u8], document: &Document) -> Result<Extracted> {
-        // By field, because several may have the same path.
-        let of_fields = self.fields.iter().map(|field| field.path.as_str());
-        let of_options =
-            self.option_paths().filter(|path| !self.fields.iter().any(|it| it.path == *path));
-        let values = of_fields.chain(of_options).flat_map(|path| document.at(path));
-        if values.map(|it| it.bytes.len()).sum::<usize>() > MAX_DOCUMENT_BYTES {
-            return invalid(format!("the indexed values exceed {MAX_DOCUMENT_BYTES} bytes"));
-        }
         let size = Size { slot: slot_of(key), words: 0, top_frequency: 0 };
         let (entries, codes, summary) = Default::default();
         let mut found = Extracted { entries, codes, size, summary, failure: None };
-        found.add_deadline(document.expire_ms, WHOLE_KEY)?;
+        found.add_deadline(document.expire_ms, WHOLE_KEY);
+        // The shortest first, so that a large field does not take the room of the others.
+        let mut fields = Vec::from_iter(self.fields.iter().map(|it| (bytes_of(it, document), it)));
+        fields.sort_by_key(|(bytes, _)| *bytes);
+        let mut total_bytes = 0usize;
         let mut sorted_by = Vec::new();
-        for field in &self.fields {
+        let mut values = Vec::new();
+        for (bytes, field) in fields {
+            found.add_presence(field, document);
+            total_bytes = total_bytes.saturating_add(bytes);
+            if total_bytes > MAX_DOCUMENT_BYTES {
+                if !field.has(Flag::NoIndex) {
+                    found.add(oversized_entry(field.number));
+                }
+                let can_sort = !matches!(field.kind, Type::Vector(_));
+                values.extend(can_sort.then_some((field.number, SortValue::TooLong)));
+                continue;
+            }
             let first = found.add_field(self, field, document).map_err(|error| match error {
                 Error::Invalid(why) => Error::Invalid(format!("{}: {why}", shown(&field.name))),
                 other => other,
             })?;
             sorted_by.extend(first.map(|first| (field, first)));
         }
-        let values = sorted_by.iter().filter_map(|(field, first)| {
+        values.extend(sorted_by.iter().filter_map(|(field, first)| {
             let value = match field.kind {
                 Type::Numeric => SortValue::Number(parse_double(first)?),
                 _ if first.len() > MAX_SORT_BYTES && !field.has(Flag::Sortable) => {
@@ -128,11 +144,11 @@ impl Definition {
                 _ => SortValue::Text(first),
             };
             Some((field.number, value))
-        });
-        let mut values = Vec::from_iter(values);
+        }));
+        values.sort_by_key(|(number, _)| *number);
         if let Some((score, expire_ms)) = self.own_score(document) {
             values.push((SCORE, SortValue::Number(score)));
-            found.add_deadline(expire_ms, SCORE)?;
+            found.add_deadline(expire_ms, SCORE);
         }
         found.summary = Summary { key, values }.encode();
         Ok(found)
@@ -186,6 +202,13 @@ impl Definition {
     }
 }
 
+/// The bytes of a field's values. One that was not read exceeds every limit.
+fn bytes_of(field: &Field, document: &Document) -> usize {
+    let values = document.at(&field.path);
+    let sizes = values.map(|value| if value.is_unread { usize::MAX } else { value.bytes.len() });
+    sizes.fold(0, usize::saturating_add)
+}
+
 /// The text of a JSON value that suits a field.
 fn json_text<'d>(field: &Field, value: &'d [u8]) -> Result<Cow<'d, [u8]>> {
     let text = match (value, field.kind) {
@@ -208,6 +231,17 @@ pub(crate) fn sort_text(field: &Field, value: &[u8]) -> Vec<u8> {
 }
 
 impl Extracted {
+    /// Adds when a field expires, or that it is missing.
+    fn add_presence(&mut self, field: &Field, document: &Document) {
+        match document.at(&field.path).next() {
+            Some(value) => self.add_deadline(value.expire_ms, field.number),
+            None if field.has(Flag::IndexMissing) => {
+                self.add(term_entry(Kind::Missing, field.number, b""));
+            }
+            None => {}
+        }
+    }
+
     /// Returns what the field is sorted by.
     fn add_field(
         &mut self,
@@ -215,14 +249,9 @@ impl Extracted {
         field: &Field,
         document: &Document,
     ) -> Result<Option<Vec<u8>>> {
-        match document.at(&field.path).next() {
-            Some(value) => self.add_deadline(value.expire_ms, field.number)?,
-            None if field.has(Flag::IndexMissing) => self.add_term(Kind::Missing, field, b"")?,
-            None => {}
-        }
         if let Type::Vector(space) = &field.kind {
-            for (position, vector) in (0..).zip(definition.vectors(field, space, document)) {
-                self.add_vector(field, position, space.encode(&vector?))?;
+            for (position, vector) in definition.vectors(field, space, document).enumerate() {
+                self.add_vector(field, space, position, &vector?);
             }
             return Ok(None);
         }
@@ -244,70 +273,77 @@ impl Extracted {
                 let tags = value.split(|byte| Some(*byte) == separator).map(<[u8]>::trim_ascii);
                 for tag in tags.filter(|tag| !tag.is_empty() || field.has(Flag::IndexEmpty)) {
                     match field.has(Flag::CaseSensitive) {
-                        true => self.add_term(Kind::Term, field, tag)?,
-                        false => self.add_term(Kind::Term, field, &text::lower(tag.to_vec()))?,
+                        true => self.add_term(Kind::Term, field, tag),
+                        false => self.add_term(Kind::Term, field, &text::lower(tag.to_vec())),
                     }
                 }
             }
             Type::Text { .. } if value.is_empty() && field.has(Flag::IndexEmpty) => {
-                self.add_term(Kind::Term, field, b"")?;
+                self.add_term(Kind::Term, field, b"");
             }
-            Type::Text { .. } => self.add_text(definition, field, value)?,
+            Type::Text { .. } => self.add_text(definition, field, value),
             Type::Numeric => {
                 let number = parse_double(value).ok_or_else(wrong)?;
-                self.add(entry(Kind::Number, field.number, &encode_key(number)))?;
+                self.add_if_room(field, entry(Kind::Number, field.number, &encode_key(number)));
             }
             Type::Geo => {
                 let Place { longitude, latitude } = Place::parse(value).ok_or_else(wrong)?;
                 let body = [latitude, longitude].map(encode_key).concat();
-                self.add(entry(Kind::Place, field.number, &body))?;
+                self.add_if_room(field, entry(Kind::Place, field.number, &body));
             }
             Type::Vector(_) => {}
         }
         Ok(())
     }
 
-    fn add_text(&mut self, definition: &Definition, field: &Field, value: &[u8]) -> Result<()> {
+    fn add_text(&mut self, definition: &Definition, field: &Field, value: &[u8]) {
         let stemmer = (!field.has(Flag::NoStem)).then(|| definition.stemmer());
         for word in definition.words(value) {
             self.size.words = self.size.words.saturating_add(1);
-            let frequency = self.add(term_entry(Kind::Term, field.number, &word))?;
+            let entry = term_entry(Kind::Term, field.number, &word);
+            let Some(frequency) = self.add_if_room(field, entry) else { continue };
             self.size.top_frequency = self.size.top_frequency.max(frequency);
             if let Some(stem) = stemmer.map(|it| text::stem(it, &word)).filter(|it| **it != word) {
-                self.add_term(Kind::Stem, field, &stem)?;
+                self.add_term(Kind::Stem, field, &stem);
             }
         }
-        Ok(())
     }
 
-    fn add_vector(&mut self, field: &Field, position: u16, code: Vec<u8>) -> Result<()> {
-        if self.codes.len() == MAX_VECTORS {
-            return invalid(format!("the document has more than {MAX_VECTORS} vectors"));
-        }
-        self.add(vector_entry(field.number, position, &code))?;
+    fn add_vector(&mut self, field: &Field, space: &Space, position: usize, vector: &[f64]) {
+        let position = u16::try_from(position).ok().filter(|_| self.codes.len() < MAX_VECTORS);
+        let Some(position) = position else {
+            self.add(oversized_entry(field.number));
+            return;
+        };
+        let code = space.encode(vector);
+        self.add(vector_entry(field.number, position, &code));
         self.codes.insert((field.number, position), code);
-        Ok(())
     }
 
-    fn add_term(&mut self, kind: Kind, field: &Field, term: &[u8]) -> Result<()> {
-        self.add(term_entry(kind, field.number, term)).map(drop)
+    fn add_term(&mut self, kind: Kind, field: &Field, term: &[u8]) {
+        self.add_if_room(field, term_entry(kind, field.number, term));
     }
 
-    fn add_deadline(&mut self, expire_ms: u64, field: u16) -> Result<()> {
+    fn add_deadline(&mut self, expire_ms: u64, field: u16) {
         if expire_ms != 0 {
             let (time, slot) = (expire_ms.to_be_bytes(), self.size.slot.to_be_bytes());
-            self.add([&[Kind::Deadline as u8][..], &time, &field.to_be_bytes(), &slot].concat())?;
+            self.add([&[Kind::Deadline as u8][..], &time, &field.to_be_bytes(), &slot].concat());
         }
-        Ok(())
+    }
+
+    /// Like [`Extracted::add`], for a value of a field. Without room, the field is oversized.
+    fn add_if_room(&mut self, field: &Field, entry: Vec<u8>) -> Option<u8> {
+        if self.entries.len() < MAX_ENTRIES || self.entries.contains_key(&entry) {
+            return Some(self.add(entry));
+        }
+        self.add(oversized_entry(field.number));
+        None
     }
 
     /// Returns how often the document has the entry now.
-    fn add(&mut self, entry: Vec<u8>) -> Result<u8> {
-        if self.entries.len() >= MAX_ENTRIES {
-            return invalid(format!("the document has more than {MAX_ENTRIES} different terms"));
-        }
+    fn add(&mut self, entry: Vec<u8>) -> u8 {
         let frequency = self.entries.entry(entry).or_default();
         *frequency = frequency.saturating_add(1);
-        Ok(*frequency)
+        *frequency
     }
 }

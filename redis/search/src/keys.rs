@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use neokv_encoding::search::{IndexId, Kind};
+use neokv_encoding::search::{IndexId, Kind, WHOLE_KEY};
 use roaring::RoaringBitmap;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -55,6 +55,22 @@ pub(crate) fn entry(kind: Kind, field: u16, body: &[u8]) -> Vec<u8> {
 /// The entry of a term's postings.
 pub(crate) fn term_entry(kind: Kind, field: u16, term: &[u8]) -> Vec<u8> {
     [&[kind as u8][..], &field.to_be_bytes(), &shortened(term), &[0]].concat()
+}
+
+/// The entry of the documents in which a field is oversized: not indexed whole.
+pub(crate) fn oversized_entry(field: u16) -> Vec<u8> {
+    term_entry(Kind::Missing, WHOLE_KEY, &field.to_be_bytes())
+}
+
+/// What all of those entries start with.
+pub(crate) fn oversized_prefix() -> Vec<u8> {
+    entry(Kind::Missing, WHOLE_KEY, &[])
+}
+
+/// The field of such an entry.
+pub(crate) fn oversized_field(entry: &[u8]) -> Result<u16> {
+    let field = parts(entry)?.2.first_chunk().ok_or(corrupt("an oversized field has no number"))?;
+    Ok(u16::from_be_bytes(*field))
 }
 
 /// A term as rows hold it and patterns see it. A long one is cut, and a hash stands for its rest.

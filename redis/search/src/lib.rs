@@ -79,4 +79,4 @@ pub use vector::Metric;
 pub use vector::nodes::Cache;
 
 /// The version of the tokenizer, the stemmers and the rows. Rebuild an index of another one.
-pub const VERSION: u32 = 3;
+pub const VERSION: u32 = 4;

@@ -66,6 +66,8 @@ pub(crate) struct Value {
     pub(crate) path: Bytes,
     pub(crate) bytes: Bytes,
     pub(crate) expire_ms: u64,
+    /// It was too large to read, and `bytes` is empty.
+    pub(crate) is_unread: bool,
 }
 
 impl Document {
@@ -76,7 +78,23 @@ impl Document {
 
     /// Adds a value that was found at a path.
     pub fn push(&mut self, path: impl Into<Bytes>, value: impl Into<Bytes>, expire_ms: u64) {
-        self.values.push(Value { path: path.into(), bytes: value.into(), expire_ms });
+        self.values.push(Value {
+            path: path.into(),
+            bytes: value.into(),
+            expire_ms,
+            is_unread: false,
+        });
+    }
+
+    /// Notes that the value at a path is too large to read for indexing. The document is indexed
+    /// without it, and a search whose result depends on it fails.
+    pub fn push_unread(&mut self, path: impl Into<Bytes>, expire_ms: u64) {
+        self.values.push(Value {
+            path: path.into(),
+            bytes: Bytes::new(),
+            expire_ms,
+            is_unread: true,
+        });
     }
 
     /// The same document with one more value, which never expires. A number is written as text.

@@ -3,8 +3,6 @@
 //! An index describes what is stored. A search decides expiry by its own time, and waits for locks
 //! before it takes its snapshot.
 
-use std::cmp::Reverse;
-
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
@@ -20,6 +18,9 @@ use crate::keyspace::{OpenKey, View, ViewSource};
 /// Receives a path, a value, and the time at which that expires or 0. The value at a JSONPath has
 /// one match on each line.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], Bytes, u64);
+
+/// Like [`Visit`]. The value is `None` if it is beyond a limit.
+pub type VisitWithin<'a> = &'a mut dyn FnMut(&[u8], Option<Bytes>, u64);
 
 /// The keys of one stored namespace.
 #[derive(Clone, Copy)]
@@ -41,48 +42,59 @@ impl Stored<'_> {
         paths: Option<&[&str]>,
         visit: Visit<'_>,
     ) -> Result<Option<u64>, CommandError> {
-        let (key, namespace) = (Bytes::copy_from_slice(key), self.namespace);
+        let key = Bytes::copy_from_slice(key);
         let unlocked = Unlocked(self.read);
         let view = self.view(&unlocked);
         if kind != KeyType::Json {
             let Some((hash, gone_ms)) = view.open_if_hash(&key)? else { return Ok(None) };
             return each_field(&view, &hash, paths, visit).map(|()| Some(gone_ms));
         }
-        let record =
-            self.read.get(Family::Metadata, &UserKey::new(namespace, key.clone()).metadata())?;
-        let header = record.as_deref().map(decode_deadlines).transpose()?;
-        let Some((KeyType::Json, deadlines)) = header else { return Ok(None) };
-        let paths = paths.unwrap_or(&["$"]);
-        indexed::each_path(&view, &key, paths, |path, value| visit(path.as_bytes(), value, 0))?;
-        Ok(Some(deadlines.gone_ms()))
+        let Some(gone_ms) = self.json_gone_ms(&key)? else { return Ok(None) };
+        indexed::each_path(&view, &key, paths.unwrap_or(&["$"]), |path, value| {
+            value.map(|value| visit(path.as_bytes(), value, 0))
+        })?;
+        Ok(Some(gone_ms))
     }
 
-    /// Like [`Stored::read`] on a hash, but stops after the value that exceeds the limit. The
-    /// fields that it leaves out expire no later than any that it visits.
-    pub fn read_longest_lived(
+    /// Like [`Stored::read`], but it passes over the values that are beyond a limit.
+    pub fn read_within_limits(
         &self,
-        key: &[u8],
-        names: &[&str],
-        visit: Visit<'_>,
+        (key, kind): (&[u8], KeyType),
+        paths: &[&str],
+        visit: VisitWithin<'_>,
     ) -> Result<Option<u64>, CommandError> {
-        let (key, unlocked) = (Bytes::copy_from_slice(key), Unlocked(self.read));
+        let key = Bytes::copy_from_slice(key);
+        let unlocked = Unlocked(self.read);
         let view = self.view(&unlocked);
-        let Some((hash, gone_ms)) = view.open_if_hash(&key)? else { return Ok(None) };
-        let mut fields = Vec::new();
-        for name in names.iter().map(|name| name.as_bytes()) {
-            fields.push((view.stored_expiry(&hash, name)?, name));
-        }
-        fields.sort_by_key(|(expire_ms, _)| (*expire_ms != 0, Reverse(*expire_ms)));
-        let mut bytes = 0u64;
-        for (expire_ms, name) in fields {
-            let Some(value) = view.part(&hash, name)? else { continue };
-            bytes = bytes.saturating_add(value.len() as u64);
-            visit(name, value, expire_ms);
-            if bytes > self.max_bytes {
-                break;
+        if kind != KeyType::Json {
+            let Some((hash, gone_ms)) = view.open_if_hash(&key)? else { return Ok(None) };
+            let mut room = self.max_bytes;
+            for name in paths.iter().map(|name| name.as_bytes()) {
+                let Some(value) = view.part(&hash, name)? else { continue };
+                let left = room.checked_sub(value.len() as u64);
+                room = left.unwrap_or(room);
+                visit(name, left.and(Some(value)), view.stored_expiry(&hash, name)?);
             }
+            return Ok(Some(gone_ms));
         }
+        let Some(gone_ms) = self.json_gone_ms(&key)? else { return Ok(None) };
+        indexed::each_path(&view, &key, paths, |path, value| match value {
+            Err(error) if error.is_fault() => Err(error),
+            value => {
+                visit(path.as_bytes(), value.ok(), 0);
+                Ok(())
+            }
+        })?;
         Ok(Some(gone_ms))
+    }
+
+    /// When a JSON document is gone, or 0 for never; `None` if the key is not of that type.
+    fn json_gone_ms(&self, key: &Bytes) -> Result<Option<u64>, CommandError> {
+        let row = UserKey::new(self.namespace, key.clone()).metadata();
+        let record = self.read.get(Family::Metadata, &row)?;
+        let header = record.as_deref().map(decode_deadlines).transpose()?;
+        let Some((KeyType::Json, deadlines)) = header else { return Ok(None) };
+        Ok(Some(deadlines.gone_ms()))
     }
 
     fn view<'a>(&self, read: &'a Unlocked<'_>) -> View<'a> {

@@ -1,7 +1,8 @@
 //! Running a search on one state of an index.
 //!
 //! 1. The **universe** is the live documents of the searched slots that have not expired.
-//! 2. [`matching`] narrows it to a bitmap, and [`vectors`] may keep only the nearest.
+//! 2. [`matching`] narrows it to a bitmap, and [`vectors`] may keep only the nearest. That fails
+//!    if it depends on what is not indexed of an [`oversized`] field.
 //! 3. [`ranking`] finds the first hits, by their [`scores`] times a [`score_field`], or by a field.
 //! 4. [`content`] reads what is returned of those, and [`excerpts`] may mark or shorten it.
 //!
@@ -13,6 +14,7 @@ mod content;
 mod counts;
 mod excerpts;
 mod matching;
+mod oversized;
 mod ranking;
 mod score_field;
 mod scores;
@@ -112,6 +114,8 @@ struct Run<'a> {
     universe: Cow<'a, RoaringBitmap>,
     /// By field: the documents in which it has expired.
     expired: BTreeMap<u16, RoaringBitmap>,
+    /// By field: the documents in which it is not indexed whole.
+    oversized: BTreeMap<u16, RoaringBitmap>,
     /// The vectors of the query that have a name.
     distances: Vec<(&'a str, &'a Target)>,
     limits: Limits<'a>,
@@ -144,6 +148,7 @@ impl Search {
         } else if let Purpose::Tags(field) = self.purpose {
             return run.tags(field);
         }
+        run.check_decidable(&self.query.filter)?;
         let found = run.matches(&self.query.filter, &run.universe)?;
         if let Some(nearest) = &self.query.nearest {
             let count = usize::try_from(found.len()).unwrap_or(usize::MAX).min(nearest.count);
@@ -181,6 +186,7 @@ impl<'a> Run<'a> {
             rows,
             universe: Cow::Borrowed(&index.ids.live),
             expired: BTreeMap::new(),
+            oversized: BTreeMap::new(),
             distances: search.query.distances(),
             limits: Limits::new(&scope.memory, scope.is_interrupted),
             working: RefCell::new(scope.memory.empty()),
@@ -209,6 +215,7 @@ impl<'a> Run<'a> {
                 *run.universe.to_mut() -= hidden;
             }
         }
+        run.oversized = run.find_oversized()?;
         Ok(run)
     }
 

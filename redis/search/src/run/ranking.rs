@@ -7,11 +7,13 @@ use roaring::RoaringBitmap;
 
 use super::Run;
 use super::scores::Scores;
+use crate::definition::Type;
 use crate::error::{Result, invalid};
 use crate::extract::sort_text;
 use crate::limits::MAX_RESULTS;
 use crate::part::{Cell, Hit, Part};
 use crate::search::Purpose;
+use crate::words::parse_double;
 
 impl Run<'_> {
     /// The number of results, and the hits up to the end of the page, in order. Of KNN it keeps all
@@ -163,7 +165,10 @@ impl Run<'_> {
             Some(SortValue::TooLong) => {
                 let document = self.document(summary.key, Some(&[&field.path]))?;
                 let first = definition.scalars(field, &document).next().transpose()?;
-                first.map(|first| Cell::of_text(sort_text(field, &first)))
+                first.and_then(|first| match field.kind {
+                    Type::Numeric => parse_double(&first).map(Cell::of_number),
+                    _ => Some(Cell::of_text(sort_text(field, &first))),
+                })
             }
         })
     }

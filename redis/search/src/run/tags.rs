@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use neokv_encoding::search::Kind;
+use neokv_encoding::search::{Kind, WHOLE_KEY};
 use neokv_resp::Reply;
 
 use super::Run;
@@ -55,6 +55,7 @@ impl Run<'_> {
     pub(super) fn tags(&self, field: u16) -> Result<Part> {
         let keys = &self.index.keys;
         let within = self.unexpired(field, &self.universe);
+        self.refuse_any(&self.oversized_in(&[field, WHOLE_KEY], &within))?;
         let mut hits = Vec::<Hit>::new();
         let mut bytes = 0;
         let prefix = keys.of_entry(&entry(Kind::Term, field, &[]), &[]);

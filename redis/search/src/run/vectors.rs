@@ -3,7 +3,8 @@
 //! A scan of the codes, or the graph, yields candidates with bounds on their distances. Original
 //! vectors are read in the order of the lower bounds, until no candidate can be nearer.
 //!
-//! The distance of a document with several vectors is that of its nearest.
+//! The distance of a document with several vectors is that of its nearest. If the index lacks some
+//! of them, the document is always a candidate.
 
 use std::cell::RefCell;
 
@@ -48,6 +49,10 @@ impl Run<'_> {
         if candidates.len() < *count {
             candidates = self.by_scan(target, *count, &ids)?;
         }
+        let oversized = self.oversized_in(&[target.field], &ids);
+        candidates.retain(|(id, _)| !oversized.contains(*id));
+        let unbounded = Bounds { low: f64::NEG_INFINITY, high: f64::INFINITY };
+        candidates.extend(oversized.iter().map(|id| (id, unbounded)));
         candidates.sort_unstable_by(|left, right| left.1.low.total_cmp(&right.1.low));
         let mut hits: Vec<Hit> = Vec::new();
         for (id, bounds) in candidates {
@@ -149,7 +154,8 @@ impl Run<'_> {
         radius: f64,
         ids: &RoaringBitmap,
     ) -> Result<RoaringBitmap> {
-        let (mut inside, mut unsure) = (RoaringBitmap::new(), RoaringBitmap::new());
+        let mut inside = RoaringBitmap::new();
+        let mut unsure = self.oversized_in(&[target.field], ids);
         self.each_bounds(target, &self.unexpired(target.field, ids), |id, bounds| {
             if bounds.high <= radius {
                 inside.insert(id);
@@ -251,7 +257,7 @@ impl Run<'_> {
         }
     }
 
-    fn key(&self, id: u32) -> Result<Bytes> {
+    pub(super) fn key(&self, id: u32) -> Result<Bytes> {
         let mut key = Bytes::new();
         self.each_summary(&RoaringBitmap::from_iter([id]), &mut |_, summary| {
             key = Bytes::copy_from_slice(summary.key);

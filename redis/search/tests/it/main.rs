@@ -17,6 +17,7 @@ mod memory;
 #[cfg(test)]
 mod model;
 #[cfg(test)]
+mod oversized;
 mod queries;
 #[cfg(test)]
 mod restrictions;

@@ -324,7 +324,8 @@ fn one_value_cannot_be_multiplied_beyond_the_limits() {
     let [long, short] = [9000, 900].map(|count| format!("\"{}\"", "w ".repeat(count)));
     store.set("long", &[("$.s", &long)]);
     store.set("short", &[("$.s", &short)]);
-    assert_eq!((store.index.documents(), store.index.failures()), (1, 1));
+    assert_eq!((store.index.documents(), store.index.failures()), (2, 0));
+    store.put("long", None);
     let columns = String::from_iter((0..1000).map(|it| format!(" f{it}")));
     let search =
         Search::parse(store.index.definition(), &words(&format!("* RETURN 1000{columns}")));

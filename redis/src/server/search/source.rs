@@ -93,10 +93,32 @@ impl<'a> Keys<'a> {
         Keys { stored, is_for_index: false, memory: memory.clone() }
     }
 
-    /// Of a hash beyond the limit, reads enough to tell when expiry makes it small enough.
+    /// Reads the values that are within the limits, and notes which are not.
     pub(super) fn for_index(read: &'a dyn Read, namespace: u32) -> Keys<'a> {
         let stored = Stored { read, namespace, max_bytes: MAX_DOCUMENT_BYTES };
         Keys { stored, is_for_index: true, memory: Memory::default() }
+    }
+
+    fn read_for_index(
+        &self,
+        key: &[u8],
+        kind: metadata::KeyType,
+        paths: &[&str],
+    ) -> Result<Option<Document>> {
+        let mut values = Vec::new();
+        let found =
+            self.stored.read_within_limits((key, kind), paths, &mut |path, value, expire_ms| {
+                values.push((path.to_vec(), value, expire_ms));
+            });
+        let Some(expire_ms) = found.map_err(unreadable_document)? else { return Ok(None) };
+        let mut document = Document::new(expire_ms);
+        for (path, value, expire_ms) in values {
+            match value {
+                Some(value) => document.push(path, value, expire_ms),
+                None => document.push_unread(path, expire_ms),
+            }
+        }
+        Ok(Some(document))
     }
 }
 
@@ -104,27 +126,20 @@ impl Documents for Keys<'_> {
     fn read(&self, key: &[u8], kind: KeyType, paths: Option<&[&str]>) -> Result<Option<Document>> {
         let kind =
             if kind == KeyType::Json { metadata::KeyType::Json } else { metadata::KeyType::Hash };
+        if let Some(paths) = paths.filter(|_| self.is_for_index) {
+            return self.read_for_index(key, kind, paths);
+        }
         let mut values = Vec::new();
         let mut held = self.memory.empty();
         let mut counted = Ok(());
-        let mut found = self.stored.read((key, kind), paths, &mut |path, value, expire_ms| {
+        let found = self.stored.read((key, kind), paths, &mut |path, value, expire_ms| {
             if counted.is_ok() {
                 counted = held.grow(VALUE_BYTES + path.len() + value.len());
                 values.extend(counted.is_ok().then(|| (path.to_vec(), value, expire_ms)));
             }
         });
         counted?;
-        if let (Err(_), Some(names), metadata::KeyType::Hash) = (&found, paths, kind)
-            && self.is_for_index
-        {
-            values.clear();
-            found = self.stored.read_longest_lived(key, names, &mut push_to(&mut values));
-        }
-        let found = found.map_err(|error| match error {
-            CommandError::Engine(error) => Error::Storage(error.to_string()),
-            // One corrupt or excessive document must not stop all indexes.
-            other => Error::Invalid(other.to_string().trim_start_matches("ERR ").into()),
-        })?;
+        let found = found.map_err(unreadable_document)?;
         Ok(found.map(|expire_ms| {
             let mut document = Document::new(expire_ms);
             values
@@ -164,6 +179,10 @@ impl Documents for Keys<'_> {
     }
 }
 
-fn push_to(values: &mut Vec<(Vec<u8>, Bytes, u64)>) -> impl FnMut(&[u8], Bytes, u64) {
-    |path, value, expire_ms| values.push((path.to_vec(), value, expire_ms))
+fn unreadable_document(error: CommandError) -> Error {
+    match error {
+        CommandError::Engine(error) => Error::Storage(error.to_string()),
+        // One corrupt document must not stop all indexes.
+        other => Error::Invalid(other.to_string().trim_start_matches("ERR ").into()),
+    }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering;
 
-use neokv_commands::command::documents::Stored;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::search::backlog_key;
@@ -228,21 +227,31 @@ async fn a_stalled_indexer_delays_a_write_but_does_not_refuse_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_a_hash_beyond_the_limit_the_longest_lived_fields_are_read() {
+async fn a_document_beyond_what_the_indexer_reads_is_found_by_its_other_fields() {
     let (node, port, _dir) = standalone(1, PATIENT).await;
-    let writes = [
-        ("HSET h soon 1111 late 2222 never 3333", "3"),
-        ("HEXPIRE h 10000 FIELDS 1 soon", "[1]"),
-        ("HEXPIRE h 20000 FIELDS 1 late", "[1]"),
-    ];
-    Client::connect(port).await.check(&writes).await;
-    for (max_bytes, expected) in [(3, "never"), (4, "never late"), (8, "never late soon")] {
-        let stored = Stored { read: &node.context().engine, namespace: 0, max_bytes };
-        let mut names = Vec::new();
-        let visit = &mut |name: &[u8], _, _| names.push(String::from_utf8(name.into()).unwrap());
-        stored.read_longest_lived(b"h", &["soon", "none", "late", "never"], visit).unwrap();
-        assert_eq!(names.join(" "), expected);
-    }
+    let mut client = Client::connect(port).await;
+    let long = "x".repeat(65 << 20);
+    // Each of its 100 levels matches with all that is below it.
+    let nested = format!("{}1{}", "[".repeat(100), "]".repeat(100));
+    let nested = nested.replace('1', &format!("\"{}\"", &long[..1 << 20]));
+    client
+        .check(&[
+            ("FT.CREATE h PREFIX 1 h: SCHEMA body TEXT t TAG", "OK"),
+            ("FT.CREATE j ON JSON PREFIX 1 j: SCHEMA $..* AS all TEXT $.t AS t TAG", "OK"),
+        ])
+        .await;
+    assert_eq!(client.text(&format!("HSET h:1 t x body {long}")).await, "2");
+    assert_eq!(client.text(&format!(r#"JSON.SET j:1 $ {{"t":"x","a":{nested}}}"#)).await, "OK");
+    client
+        .check(&[
+            ("FT.SEARCH h @t:{x} NOCONTENT", "[1 h:1]"),
+            ("FT.SEARCH j @t:{x} NOCONTENT", "[1 j:1]"),
+            ("FT.SEARCH h word NOCONTENT", "ERR the result depends on the key 'h:1'…"),
+            ("FT.SEARCH j word NOCONTENT", "ERR the result depends on the key 'j:1'…"),
+            ("HSET h:1 body word", "0"),
+            ("FT.SEARCH h word NOCONTENT", "[1 h:1]"),
+        ])
+        .await;
     node.stop().await;
 }
 

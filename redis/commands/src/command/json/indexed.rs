@@ -12,13 +12,13 @@ pub fn check_path(path: &str) -> Result<(), CommandError> {
     Path::parse(path.as_bytes()).map(drop)
 }
 
-/// Visits each of these paths that matches in a key's document, with its matches, one on each line.
-/// An allocation for each match would take a hundred times the memory of a short one.
+/// Visits each of these paths that matches in a key's document, with its matches or with the limit
+/// that they exceed.
 pub(crate) fn each_path(
     view: &View<'_>,
     key: &Bytes,
     paths: &[&str],
-    mut visit: impl FnMut(&str, Bytes),
+    mut visit: impl FnMut(&str, Result<Bytes, CommandError>) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let query = Query { view: *view, work: &Work::default() };
     let Some((text, _)) = query.load(key)? else { return Ok(()) };
@@ -26,18 +26,24 @@ pub(crate) fn each_path(
     for word in paths {
         let path = Path::parse(word.as_bytes())?;
         query.work.is_linear.set(path.is_static());
-        // A copy, so that a short value does not keep the whole document in memory.
+        // A path that fails leaves its room to the next ones.
+        let mut used = limit;
+        // A copy, so that a short value does not keep the whole document in memory. The matches are
+        // lines: an allocation for each would take a hundred times the memory of a short one.
         let mut lines = Vec::new();
-        query.each_selected(&text, &path.segments, &mut |node| {
+        let selected = query.each_selected(&text, &path.segments, &mut |node| {
             if !lines.is_empty() {
                 lines.push(b'\n');
             }
-            limit.add_bytes(node.text.len() as u64 + 1)?;
+            used.add_bytes(node.text.len() as u64 + 1)?;
             lines.extend_from_slice(node.text);
             Ok(())
-        })?;
-        if !lines.is_empty() {
-            visit(word, lines.into_boxed_slice().into());
+        });
+        if let Err(error) = selected {
+            visit(word, Err(error))?;
+        } else if !lines.is_empty() {
+            limit = used;
+            visit(word, Ok(lines.into_boxed_slice().into()))?;
         }
     }
     Ok(())
