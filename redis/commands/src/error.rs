@@ -111,6 +111,12 @@ pub enum CommandError {
     /// than the connection may have waiting.
     #[error("ERR the command would write or return too much data; split it into smaller commands")]
     LimitExceeded,
+    /// A request would read so much that the other writes of its Region wait too long.
+    #[error(
+        "ERR the command would read too much data while other writes wait; split it into smaller \
+         commands"
+    )]
+    TooMuchWork,
     /// NeoKV refuses what Redis would do. The text has its code.
     #[error("{0}")]
     Unsupported(Cow<'static, str>),
@@ -190,6 +196,7 @@ impl CommandError {
                 self,
                 LimitExceeded | OutOfRange | Unsupported(_) | CrossRegion(_) | Locked(_)
             )
+            || matches!(self, CommandError::TooMuchWork)
     }
 
     /// The reply that tells the client.

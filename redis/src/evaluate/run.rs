@@ -180,6 +180,7 @@ impl<'e> Run<'e> {
                 }
             };
             self.draft.begin_request();
+            self.limit_work();
             self.budget = self.budget_of(index, command);
             let before = self.checkpoint();
             let requester = self.requesters.get::<Requester>(index);
@@ -215,6 +216,13 @@ impl<'e> Run<'e> {
         }
         self.evaluator.services.admin.keyspace.add(self.draft.lookups());
         outcomes
+    }
+
+    /// Gives the next commands a new limit on their work, if the Region's writes wait for them.
+    pub(super) fn limit_work(&mut self) {
+        if self.holds_writes {
+            self.draft.limit_work();
+        }
     }
 
     /// Runs `work`, and keeps its waits off a meter.

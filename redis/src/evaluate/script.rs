@@ -262,6 +262,8 @@ impl Calls<'_, '_> {
         evaluator.services.translate_database(&mut statement)?;
         let (before, earlier) = (self.run.draft.mark(), self.run.refused_from);
         let call = (self.namespace, position, command, statement.args.as_slice());
+        // The time limit bounds the sum of the calls, but it cannot interrupt one.
+        self.run.limit_work();
         let reply = observe(evaluator, call, || self.run.command(&statement))?;
         // The disks of other Regions refuse only what this one would.
         self.run.refused_from = earlier.into_iter().chain(refused_from).min();

@@ -13,7 +13,7 @@ use crate::catalog::fence::REFUSAL;
 use crate::command::declare::Role;
 use crate::command::{CommandResult, Handler};
 use crate::error::CommandError;
-use crate::machine::{TOO_LARGE, Transaction};
+use crate::machine::{TOO_LARGE, TOO_MUCH_WORK, Transaction};
 use crate::state::scripts::TIME_LIMIT;
 
 impl Run<'_> {
@@ -83,6 +83,7 @@ impl Run<'_> {
                 _ if self.deferral.is_some() => return self.end_deferred(),
                 Ok(reply) => reply,
                 Err(CommandError::LimitExceeded) => return Err(CommandError::custom(TOO_LARGE)),
+                Err(CommandError::TooMuchWork) => return Err(CommandError::custom(TOO_MUCH_WORK)),
                 Err(error) if error.is_fault() => return Err(error),
                 Err(error) => error.reply(),
             };

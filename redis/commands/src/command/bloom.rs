@@ -3,8 +3,10 @@
 //! [`neokv_encoding::bloom`] says which rows an item touches. The replies are those of Redis 8.
 //!
 //! * `open_filter`: reading and writing those rows.
+//! * `block_cache`: the rows that a command has read already.
 //! * `settings`: the options of BF.RESERVE and BF.INSERT.
 
+mod block_cache;
 mod open_filter;
 mod settings;
 
@@ -177,6 +179,7 @@ fn open_or_create(
 }
 
 fn add_all(tx: &mut Tx<'_>, mut filter: OpenFilter, items: &Args) -> CommandResult {
+    filter.expect_items(&tx.view(), items.len(), items.len())?;
     let mut replies = Vec::with_capacity(items.len());
     for item in items {
         match filter.add(tx, Item::new(item))? {
@@ -204,17 +207,23 @@ fn why_full(filter: &Filter) -> String {
 }
 
 fn exists(view: &View<'_>, args: &Args) -> CommandResult {
-    let filter = OpenFilter::open(view, args::get(args, 1)?)?;
-    answer(view, filter.as_ref(), args::get(args, 2)?)
+    let mut filter = OpenFilter::open(view, args::get(args, 1)?)?;
+    answer(view, filter.as_mut(), args::get(args, 2)?)
 }
 
 fn mexists(view: &View<'_>, args: &Args) -> CommandResult {
-    let filter = OpenFilter::open(view, args::get(args, 1)?)?;
-    let answers = args::rest(args, 2).iter().map(|item| answer(view, filter.as_ref(), item));
+    let mut filter = OpenFilter::open(view, args::get(args, 1)?)?;
+    let items = args::rest(args, 2);
+    if let Some(filter) = &mut filter {
+        // A budgeted read gives up here, before the cache is allocated.
+        view.expect_rows(items.len() as u64)?;
+        filter.expect_items(view, items.len(), 0)?;
+    }
+    let answers = items.iter().map(|item| answer(view, filter.as_mut(), item));
     answers.collect::<Result<_, _>>().map(Reply::Array)
 }
 
-fn answer(view: &View<'_>, filter: Option<&OpenFilter>, item: &[u8]) -> CommandResult {
+fn answer(view: &View<'_>, filter: Option<&mut OpenFilter>, item: &[u8]) -> CommandResult {
     let Some(filter) = filter else { return Ok(Reply::Boolean(false)) };
     Ok(Reply::Boolean(filter.contains(view, Item::new(item))?))
 }

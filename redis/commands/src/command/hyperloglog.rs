@@ -51,6 +51,9 @@ pub(crate) const COMMANDS: &[Command] = commands! { HyperLogLog;
 /// What decoding one sketch counts as, in rows of a reader's budget.
 const SKETCH_ROWS: u64 = 32;
 
+/// The work of passing over the registers of a sketch, however few bytes it has.
+const SKETCH_STEPS: u64 = 256;
+
 fn corrupt() -> CommandError {
     CommandError::custom("INVALIDOBJ Corrupted HLL object detected")
 }
@@ -70,6 +73,7 @@ fn union(view: &View<'_>, keys: &Args) -> Result<(Registers, bool), CommandError
     let (mut registers, mut has_dense) = ([0; REGISTERS], false);
     for key in keys {
         if let Some(sketch) = open(view, key)? {
+            view.charge(SKETCH_STEPS)?;
             has_dense |= sketch.is_dense();
             sketch.merge_into(&mut registers)?;
         }
@@ -90,6 +94,7 @@ fn pfadd(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let mut sketch = old.unwrap_or_else(Sketch::empty);
     for element in args::rest(args, 2) {
         let (register, value) = estimate::observe(element);
+        tx.view().charge(sketch.steps_per_raise())?;
         is_changed |= sketch.raise(register, value)?;
     }
     if is_changed {
@@ -107,6 +112,7 @@ fn pfcount(view: &View<'_>, args: &Args) -> CommandResult {
     if let Some(count) = sketch.cached_count() {
         return Ok(Reply::Integer(count));
     }
+    view.charge(SKETCH_STEPS)?;
     let mut registers = [0; REGISTERS];
     sketch.merge_into(&mut registers)?;
     Ok(Reply::Integer(estimate::count(&registers)))
@@ -120,6 +126,7 @@ fn pfmerge(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         sketch.make_dense()?;
     }
     for (register, value) in registers.into_iter().enumerate().filter(|(_, value)| *value != 0) {
+        tx.view().charge(sketch.steps_per_raise())?;
         sketch.raise(register, value)?;
     }
     sketch.forget_count();

@@ -18,6 +18,9 @@ use crate::number;
 /// its cells of four bytes exceed the longest string.
 const MAX_CELLS: u64 = MAX_STRING / 4;
 
+/// This many cells count as one step of work.
+const CELLS_PER_STEP: u64 = 64;
+
 /// The commands of this file.
 pub(crate) const COMMANDS: &[Command] = commands! { String;
     "lcs", -3, Read(lcs, Blocking), [ReadOnly], "7.0.0", "O(N*M) for strings of N and M bytes",
@@ -168,11 +171,13 @@ fn open(view: &View<'_>, key: &Bytes) -> Result<Blob, CommandError> {
 fn lcs(view: &View<'_>, args: &Args) -> CommandResult {
     let (a, b) = (open(view, args::get(args, 1)?)?, open(view, args::get(args, 2)?)?);
     let options = Options::parse(args::rest(args, 3))?;
-    if a.length().saturating_add(1).saturating_mul(b.length().saturating_add(1)) > MAX_CELLS {
+    let cells = a.length().saturating_add(1).saturating_mul(b.length().saturating_add(1));
+    if cells > MAX_CELLS {
         return Err(CommandError::custom(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
     }
+    view.charge(cells / CELLS_PER_STEP)?;
     let (a, b) = (view.blob_bytes(&a, 0..a.length())?, view.blob_bytes(&b, 0..b.length())?);
     if options.only_length {
         return Ok(integer(common_length(&a, &b)));

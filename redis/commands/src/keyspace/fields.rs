@@ -160,7 +160,7 @@ impl<'a> View<'a> {
         if hash.expiries.count == 0 {
             return Ok(0);
         }
-        let value = self.read().get(Family::Subkey, &hash.expiry_row(Row::ByField(field)))?;
+        let value = self.subkey_row(&hash.expiry_row(Row::ByField(field)))?;
         Ok(value.map_or(Ok(0), |value| field_expiry::decode_time(&value))?)
     }
 

@@ -16,6 +16,7 @@ use neokv_encoding::key::prefix_end;
 use neokv_encoding::metadata::PackedScan;
 use neokv_engine::{Cursor, Direction, KeyRange};
 
+use super::work::{LOOKUP_STEPS, Work};
 use super::{OpenKey, View};
 use crate::error::CommandError;
 
@@ -27,8 +28,13 @@ pub(super) const NO_SCORE: DecodeError =
 pub type RowRef<'r> = (&'r [u8], &'r [u8]);
 
 /// The rows of one collection in one family, without their prefix.
+struct Rows<'a> {
+    source: Source<'a>,
+    work: Option<&'a Work>,
+}
+
 #[expect(clippy::large_enum_variant, reason = "a box would cost each scan an allocation")]
-enum Rows<'a> {
+enum Source<'a> {
     Stored { cursor: Cursor<'a>, prefix: Vec<u8> },
     Packed(PackedScan),
 }
@@ -44,25 +50,35 @@ impl<'a> Rows<'a> {
         let prefix = c.prefix.clone();
         let end = end.map_or_else(|| prefix_end(&prefix), |end| c.row(end));
         let range = KeyRange::new(c.row(start.unwrap_or_default()), end);
-        Ok(Rows::Stored { cursor: view.read().cursor(family, range, direction)?, prefix })
+        view.charge(LOOKUP_STEPS)?;
+        let cursor = view.read().cursor(family, range, direction)?;
+        Ok(Rows { source: Source::Stored { cursor, prefix }, work: view.work() })
+    }
+
+    fn packed(view: &View<'a>, scan: PackedScan) -> Rows<'a> {
+        Rows { source: Source::Packed(scan), work: view.work() }
     }
 
     #[inline]
     fn next(&mut self) -> Result<Option<RowRef<'_>>, CommandError> {
-        Ok(match self {
-            Rows::Stored { cursor, prefix } => cursor
+        let row = match &mut self.source {
+            Source::Stored { cursor, prefix } => cursor
                 .next()?
                 .map(|(key, value)| (key.get(prefix.len()..).unwrap_or_default(), value)),
-            Rows::Packed(cursor) => cursor.next_row(),
-        })
+            Source::Packed(cursor) => cursor.next_row(),
+        };
+        if let (Some(work), Some((subkey, value))) = (self.work, row) {
+            work.charge(1, subkey.len() + value.len())?;
+        }
+        Ok(row)
     }
 
     fn seek(&mut self, suffix: &[u8]) -> Result<(), CommandError> {
-        match self {
-            Rows::Stored { cursor, prefix } => cursor.seek(&[prefix, suffix].concat())?,
-            Rows::Packed(cursor) => cursor.seek(suffix),
+        match &mut self.source {
+            Source::Stored { cursor, prefix } => cursor.seek(&[prefix, suffix].concat())?,
+            Source::Packed(cursor) => cursor.seek(suffix),
         }
-        Ok(())
+        self.work.map_or(Ok(()), |work| work.charge(LOOKUP_STEPS, 0))
     }
 }
 
@@ -104,9 +120,10 @@ impl<'a> Subkeys<'a> {
         direction: Direction,
     ) -> Result<Subkeys<'a>, CommandError> {
         let rows = match view.packed(c) {
-            Some(elements) => {
-                Rows::Packed(elements.scan_subkeys((start, end), direction == Direction::Reverse))
-            }
+            Some(elements) => Rows::packed(
+                view,
+                elements.scan_subkeys((start, end), direction == Direction::Reverse),
+            ),
             None => Rows::stored(view, (Family::Subkey, c), (start, end), direction)?,
         };
         Ok(Subkeys { rows, filter: None })
@@ -143,7 +160,7 @@ impl<'a> Subkeys<'a> {
 
     /// Only brings the first rows into the cache.
     pub(super) fn read_ahead(self) {
-        if let Rows::Stored { cursor, .. } = self.rows {
+        if let Source::Stored { cursor, .. } = self.rows.source {
             cursor.read_ahead();
         }
     }
@@ -224,7 +241,7 @@ impl<'a> Scores<'a> {
         let bounds = (Some(span.start.as_slice()), span.end.as_deref());
         let rows = match view.packed(c) {
             Some(elements) => {
-                Rows::Packed(elements.scan_scores(bounds, direction == Direction::Reverse))
+                Rows::packed(view, elements.scan_scores(bounds, direction == Direction::Reverse))
             }
             None => Rows::stored(view, (Family::ZsetScore, c), bounds, direction)?,
         };

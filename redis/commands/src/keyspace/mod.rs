@@ -31,6 +31,7 @@
 //! * `fields` hides and maintains the expiring fields of a hash, whose times are in side rows.
 //! * `ranks` reads and maintains the rank index of a sorted set, which is stored in side rows.
 //! * `types` has one row for each type: its dump, load, encoding name and journal effects.
+//! * `work` counts what a request reads while other writes wait for it.
 //! * [`lock_index`] knows which slots have locks of transactions across Regions.
 //! * `journal` records what each command has changed, and reads those records.
 //! * [`export`] writes a namespace as an RDB file. `elements` and `load` convert one value to RDB
@@ -71,6 +72,7 @@ mod tests;
 mod tx;
 mod types;
 mod view;
+mod work;
 mod write_batch;
 
 pub use self::collection::OpenKey;
@@ -91,4 +93,5 @@ pub use self::tx::{Tx, TxSource};
 pub(crate) use self::types::TypeOps;
 pub(crate) use self::view::TimeUse;
 pub use self::view::{View, ViewSource};
+pub(crate) use self::work::Work;
 pub(crate) use self::write_batch::WriteBatch;

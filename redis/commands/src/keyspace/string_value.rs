@@ -186,7 +186,7 @@ impl View<'_> {
         self.check_reply(size(range.end - range.start))?;
         let mut bytes = vec![0; size(range.end - range.start)];
         if first == last {
-            if let Some(row) = self.read().get(Family::Subkey, &c.row(&chunk::subkey(first)))? {
+            if let Some(row) = self.subkey_row(&c.row(&chunk::subkey(first)))? {
                 chunk::decode(&chunk::subkey(first), &row)?;
                 copy_chunk(first, &row, &mut bytes, range.start);
             }
@@ -415,7 +415,7 @@ impl Tx<'_> {
     /// What is stored of a chunk.
     fn chunk(&self, c: &OpenKey, subkey: &[u8]) -> Result<Vec<u8>, CommandError> {
         let view = self.view();
-        let Some(row) = view.read().get(Family::Subkey, &c.row(subkey))? else {
+        let Some(row) = view.subkey_row(&c.row(subkey))? else {
             return Ok(Vec::new());
         };
         chunk::decode(subkey, &row)?;

@@ -88,6 +88,8 @@ pub struct Tx<'a> {
     pub(super) ranks: Option<Box<Editor>>,
     /// Learns how it depends on its time.
     pub(crate) time_use: Option<&'a super::TimeUse>,
+    /// Counts what it reads, if that is limited.
+    pub(crate) work: Option<&'a super::Work>,
     /// Gets what it changes.
     pub(crate) changes: Option<&'a mut Vec<DataChange>>,
     /// Of a write that only the leader runs: the command that is logged in its place.
@@ -115,6 +117,7 @@ impl<'a> Tx<'a> {
             scratch: Vec::new(),
             ranks: None,
             time_use: None,
+            work: None,
             changes: None,
             replacement: None,
         }
@@ -146,6 +149,7 @@ impl<'a> Tx<'a> {
         .at_level(self.level)
         .seeing(&self.edits)
         .noting_time(self.time_use)
+        .charging(self.work)
         .ignoring_expiry(self.ignores_expiry)
     }
 
@@ -462,9 +466,10 @@ impl<'a> Tx<'a> {
         }
     }
 
-    /// Sets the savepoint before the first write. Commands that only find out that they must fail
-    /// write nothing and need none.
+    /// Precedes each write, and sets the savepoint before the first. Commands that only find out
+    /// that they must fail write nothing and need none.
     fn mark(&mut self) {
+        self.work.inspect(|work| work.credit_write());
         if !self.dirty {
             self.dirty = true;
             self.source.batch.savepoint();

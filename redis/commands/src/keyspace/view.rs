@@ -33,6 +33,7 @@ use neokv_raftstore::SplitMix64;
 pub(crate) use self::expiry::TimeUse;
 use super::packed::Edit;
 use super::ranks::{LONG_SCAN, RankDemand};
+use super::work::{LOOKUP_STEPS, Work};
 use super::{CursorTable, Lookups, OpenKey, ReplyLimit};
 use crate::error::CommandError;
 
@@ -76,6 +77,8 @@ pub struct View<'a> {
     time_use: Option<&'a TimeUse>,
     rank_demand: Option<&'a dyn RankDemand>,
     lookups: Option<&'a Lookups>,
+    /// Set if other writes wait for its reader.
+    work: Option<&'a Work>,
     /// The packed collections that its command has changed.
     edits: &'a [Edit],
     level: u32,
@@ -151,7 +154,17 @@ impl<'a> View<'a> {
         let level = neokv_encoding::level::MAX;
         let ignores_expiry = false;
         let (expired, time_use, rank_demand, lookups) = (None, None, None, None);
-        View { source, expired, time_use, rank_demand, lookups, edits: &[], level, ignores_expiry }
+        View {
+            source,
+            expired,
+            time_use,
+            rank_demand,
+            lookups,
+            work: None,
+            edits: &[],
+            level,
+            ignores_expiry,
+        }
     }
 
     /// The same view at this format level, which decides how elements are sampled and which
@@ -201,6 +214,37 @@ impl<'a> View<'a> {
     /// The same view, for another look at a key that has been counted.
     pub(crate) fn uncounted(self) -> View<'a> {
         View { lookups: None, ..self }
+    }
+
+    /// The same view, whose reads count as this work.
+    #[inline]
+    pub(crate) fn charging(self, work: Option<&'a Work>) -> View<'a> {
+        View { work, ..self }
+    }
+
+    /// The work that its reads count as.
+    pub(super) fn work(&self) -> Option<&'a Work> {
+        self.work
+    }
+
+    /// Counts a computation that takes as long as a scan of this many rows.
+    #[inline]
+    pub(crate) fn charge(&self, steps: u64) -> Result<(), CommandError> {
+        self.work.map_or(Ok(()), |work| work.charge(steps, 0))
+    }
+
+    /// Counts a lookup that has read this many bytes.
+    #[inline]
+    fn charge_lookup(&self, bytes: usize) -> Result<(), CommandError> {
+        self.work.map_or(Ok(()), |work| work.charge(LOOKUP_STEPS, bytes))
+    }
+
+    /// Looks up a row of family `subkey`.
+    #[inline]
+    pub(super) fn subkey_row(&self, row: &[u8]) -> Result<Option<Slice<'a>>, CommandError> {
+        let value = self.source.read.get(Family::Subkey, row)?;
+        self.charge_lookup(row.len() + value.as_ref().map_or(0, |value| value.len()))?;
+        Ok(value)
     }
 
     /// Notes that a query has scanned this many rows of a collection only to count them.
@@ -348,6 +392,7 @@ impl<'a> View<'a> {
         let mut rows = self.source.read.cursor(Family::SlotStats, range, Direction::Forward)?;
         let mut keys = 0;
         while let Some((row, value)) = rows.next()? {
+            self.charge(1)?;
             let (slot, namespace) = key::decode_slot_stats(row)?;
             if namespace == self.source.namespace {
                 let in_slot = SlotStats::decode(value)?.keys;
@@ -369,6 +414,7 @@ impl<'a> View<'a> {
         let ours = self.source.namespace;
         let mut rows = self.source.read.cursor(Family::Metadata, range, Direction::Forward)?;
         while let Some((row, record)) = rows.next()? {
+            self.work.map_or(Ok(()), |work| work.charge(1, row.len() + record.len()))?;
             let (slot, namespace) = key::decode_metadata_prefix(row)?;
             if namespace == ours {
                 if !visit(row, record)? {
@@ -390,8 +436,11 @@ impl<'a> View<'a> {
         }
         let record = user.metadata();
         if let Some(bytes) = self.source.read.get(Family::Metadata, &record)? {
+            self.charge_lookup(bytes.len())?;
             return Ok(Some(HeaderRow::Record(bytes)));
         }
+        // Once, because the number of further lookups differs between replicas.
+        self.charge_lookup(0)?;
         if let Some(bytes) = self.source.read.get(Family::Subkey, &user.v1_string())? {
             V1_SEEN.store(true, Ordering::SeqCst);
             return Ok(Some(HeaderRow::V1(bytes)));

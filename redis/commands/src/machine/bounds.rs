@@ -33,6 +33,10 @@ pub struct Bounds {
 /// Many times what the largest ordinary entry writes, which is a megabyte of small commands.
 const ENTRY_BYTES: u64 = 32 << 20;
 
+/// Once the commands of an entry have taken this many steps of work (`keyspace/work.rs`), those
+/// after them are left out. Frozen: it is not in the entry.
+pub(super) const ENTRY_STEPS: u64 = 1 << 19;
+
 /// Room for replacing a string of 512 MB, or for storing a set of some million members.
 const MOST_COMMAND_BYTES: u64 = 1 << 30;
 

@@ -9,8 +9,8 @@ use neokv_raftstore::{ApplyError, DataChange};
 use super::{EntryContext, ExpiredKey, LogCommand, Statement, Transaction};
 use crate::command::declare::WriteHandler;
 use crate::command::{Args, Command, CommandResult, table};
-use crate::keyspace::WriteBatch;
 use crate::keyspace::journal::{Recorder, recorded};
+use crate::keyspace::{Work, WriteBatch};
 
 /// A write that has been checked.
 pub(super) struct Call<'a> {
@@ -20,6 +20,15 @@ pub(super) struct Call<'a> {
     /// Its position in the entry.
     pub(super) position: u64,
     pub(super) namespace: u32,
+    /// The work of its request, if that is limited.
+    pub(super) work: Option<&'a Work>,
+}
+
+/// Whether a write may be refused for its work. An import would lose data then. The writes to a
+/// whole Region must not fail, like the commit of a spanning transaction, and bound themselves.
+#[inline]
+pub(super) fn has_work_limit(write: &Command) -> bool {
+    write.scope.is_none() && !write.is_import()
 }
 
 impl EntryContext {
@@ -40,6 +49,7 @@ impl EntryContext {
             |batch| {
                 let mut tx = self.tx(batch, slots, call.position, call.namespace);
                 tx.changes = changes.as_mut();
+                tx.work = call.work.filter(|_| has_work_limit(call.command));
                 let mut result = tx.run(|tx| (call.handler)(tx, call.args));
                 if is_recorded {
                     result = call.command.record(&mut tx, call.args, result);

@@ -11,14 +11,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use neokv_encoding::hlc;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::PackLimit;
 use neokv_encoding::slot::SlotRange;
+use neokv_encoding::{hlc, level};
 use neokv_engine::{ForeignRows, Overlay, Read, Savepoint, Unapplied};
 use neokv_raftstore::{EvaluationContext, Projection, SplitMix64};
 use neokv_resp::Reply;
 
+use super::call::has_work_limit;
 use super::request::{self, Head};
 use super::scratch::Scratch;
 use super::{Bounds, EntryContext, ExpiredKey, LogCommand, Purged, Statement};
@@ -29,7 +30,9 @@ use crate::command::{CommandResult, Handler, table};
 use crate::error::CommandError;
 use crate::keyspace::journal::{Recorder, recorded};
 use crate::keyspace::reply_limit::reply_bytes;
-use crate::keyspace::{CursorTable, Lookups, RankDemand, TimeUse, View, ViewSource, WriteBatch};
+use crate::keyspace::{
+    CursorTable, Lookups, RankDemand, TimeUse, View, ViewSource, Work, WriteBatch,
+};
 
 /// Maximum bytes of rows, as metered, that are copied for the leader's apply.
 const MAX_HANDED_OVER: u64 = 16 << 20;
@@ -59,6 +62,8 @@ pub struct Draft<'e> {
     expired: AtomicU64,
     time_use: TimeUse,
     lookups: Lookups,
+    /// The work since [`Draft::limit_work`].
+    work: Option<Work>,
     /// From the first write on, if the journal is on. It only meters: apply writes the record.
     recorder: Option<Box<Recorder>>,
     /// The number of logged commands before the current request.
@@ -132,6 +137,7 @@ impl<'e> Draft<'e> {
             expired: AtomicU64::new(0),
             time_use: TimeUse::default(),
             lookups: Lookups::default(),
+            work: None,
             recorder: None,
             request_start: 0,
         }
@@ -217,6 +223,12 @@ impl<'e> Draft<'e> {
     pub fn begin_request(&mut self) {
         self.end_request();
         self.exempt = self.usage();
+        self.work = None;
+    }
+
+    /// Lets the following commands of the request share one limit on their work, as in apply.
+    pub fn limit_work(&mut self) {
+        self.work = (self.head.level >= level::WORK_LIMIT).then(Work::default);
     }
 
     /// Tells the journal which commands belong together. The log has no other trace of that.
@@ -294,7 +306,7 @@ impl<'e> Draft<'e> {
             Handler::Read(handler, _) => {
                 let seed = self.seed();
                 let view = self.view_of(&self.scratch.overlay, *namespace, seed, self.left() / 2);
-                let view = view.counting(&self.lookups);
+                let view = view.counting(&self.lookups).charging(self.work.as_ref());
                 return handler(&self.rank_demand.map_or(view, |it| view.reporting(it)), args);
             }
             _ => {
@@ -309,6 +321,7 @@ impl<'e> Draft<'e> {
         let (result, replacement) = recorded(&mut self.recorder, &mut self.scratch, |batch| {
             let mut tx = entry.tx(batch, self.slots, position, *namespace);
             tx.time_use = Some(&self.time_use);
+            tx.work = self.work.as_ref().filter(|_| has_work_limit(command));
             tx.replacement = command.is_leader_only(args).then(Vec::new);
             let result = tx.run(|tx| handler(tx, args));
             (command.record(&mut tx, args, result), tx.replacement.take())
@@ -468,6 +481,13 @@ impl<'e> Draft<'e> {
     fn entry(&self) -> EntryContext {
         let Head { stamp, level, pack_limit, .. } = self.head;
         let (command_bytes, pack_limit) = (self.left(), request::limit_at(level, pack_limit));
-        EntryContext { base: stamp.hlc, seed: stamp.seed, level, command_bytes, pack_limit }
+        EntryContext {
+            base: stamp.hlc,
+            seed: stamp.seed,
+            level,
+            command_bytes,
+            limits_work: false,
+            pack_limit,
+        }
     }
 }

@@ -26,6 +26,8 @@
 //!   [`reply_bytes`]), so all replicas stop at the same command. That makes the count a part of
 //!   what an entry means: if a new release of a handler counted differently, replicas of the two
 //!   releases would diverge.
+//! * **Work** that writes nothing is bounded in the same two ways from level 10 on. It is counted
+//!   in the rows that a command reads (`keyspace/work.rs`).
 //! * **The format level** is the entry's, never this release's ([`neokv_encoding::level`]). A
 //!   handler that gains an option, or changes what it writes, asks [`Tx::level`]. An entry of a
 //!   level that this release does not know stops the Region: it would be applied differently
@@ -74,6 +76,7 @@ use neokv_raftstore::{
 use neokv_resp::Reply;
 
 pub use self::bounds::Bounds;
+use self::bounds::ENTRY_STEPS;
 use self::call::{Call, check_write, client_of, command_of, write_command};
 use self::decoded::{Decoded, Item};
 pub use self::draft::{Draft, Mark};
@@ -81,14 +84,14 @@ pub use self::purge::{PurgeCounts, Purged};
 pub use self::ranges::{has_committed_record, key_ranges};
 use self::request::Head;
 pub use self::request::{ExpiredKey, LogCommand};
-pub use self::transaction::{Statement, TOO_LARGE, Transaction};
+pub use self::transaction::{Statement, TOO_LARGE, TOO_MUCH_WORK, Transaction};
 use crate::command::Command;
 use crate::command::declare::Scope;
 use crate::command::declare::keys::keys;
 use crate::error::CommandError;
 use crate::keyspace::journal::{self, Recorder, recorded};
 use crate::keyspace::reply_limit::reply_bytes;
-use crate::keyspace::{Tx, TxSource, WriteBatch};
+use crate::keyspace::{Tx, TxSource, Work, WriteBatch};
 
 /// The state machine of Regions that hold Redis keys. It has no memory of its own: all of its state
 /// is in the engine.
@@ -211,7 +214,8 @@ impl StateMachine for RedisMachine {
         };
         let (seed, level) = (request.seed, level::of_field(request.level));
         let (command_bytes, pack_limit) = (bounds.command_bytes, decoded.pack_limit());
-        let entry = EntryContext { base, seed, level, command_bytes, pack_limit };
+        let limits_work = level >= level::WORK_LIMIT && request.evaluated_at.is_none();
+        let entry = EntryContext { base, seed, level, command_bytes, limits_work, pack_limit };
         // Before the commands, because restored rows move it further.
         if !decoded.keeps_clock() {
             cx.clock = clock;
@@ -281,6 +285,8 @@ struct EntryContext {
     level: u32,
     /// Bytes that one command may write.
     command_bytes: u64,
+    /// Whether the work of each command, and of all together, is limited.
+    limits_work: bool,
     pack_limit: PackLimit,
 }
 
@@ -302,22 +308,32 @@ impl EntryContext {
         let mut limit = entry_bytes;
         cx.batch.start_meter();
         let mut fetched = 0;
+        let mut steps = 0u64;
         for (index, command) in commands.iter().enumerate() {
             // The first command is always carried out, so that every entry makes progress.
             let written = u64::try_from(cx.batch.metered()).unwrap_or(u64::MAX);
-            if position > 0 && written.saturating_add(spent) >= limit {
+            if position > 0 && (written.saturating_add(spent) >= limit || steps >= ENTRY_STEPS) {
                 break;
             }
             if index == fetched {
                 fetched = fetch::fetch_records(cx, entry, index);
             }
+            let work = self.limits_work.then(Work::default);
+            let work = work.as_ref();
             let effect = match command {
                 Item::Client { namespace, found, words } => {
                     let call = (*found, entry.args(words));
-                    self.client((cx, recorder), (position, *namespace), call, commands.len() == 1)?
+                    self.client(
+                        (cx, recorder),
+                        (position, *namespace),
+                        call,
+                        commands.len() == 1,
+                        work,
+                    )?
                 }
-                Item::Other(command) => self.other((cx, recorder), position, command)?,
+                Item::Other(command) => self.other((cx, recorder), position, command, work)?,
             };
+            steps = steps.saturating_add(work.map_or(0, Work::steps));
             position += positions(command);
             if let Some(recorder) = recorder {
                 recorder.end_command();
@@ -357,6 +373,7 @@ impl EntryContext {
         (cx, recorder): Target<'_, '_>,
         position: u64,
         command: &WriteCommand,
+        work: Option<&Work>,
     ) -> Result<CommandEffect, ApplyError> {
         match &command.kind {
             Some(Kind::Purge(purge)) => {
@@ -373,7 +390,7 @@ impl EntryContext {
                 Ok(CommandEffect::reply(removed.reply()))
             }
             Some(Kind::Transaction(transaction)) => {
-                self.transaction((cx, recorder), position, transaction)
+                self.transaction((cx, recorder), position, transaction, work)
             }
             Some(Kind::Restore(rows)) => {
                 // Rows have no effects, so no reader can follow a restore.
@@ -431,6 +448,7 @@ impl EntryContext {
         (position, namespace): (u64, u32),
         (found, args): (Option<&'static Command>, &[Bytes]),
         alone: bool,
+        work: Option<&Work>,
     ) -> Result<CommandEffect, ApplyError> {
         let (command, handler) = check_write(found, args)?;
         self.check(command, alone)?;
@@ -443,7 +461,7 @@ impl EntryContext {
             // It deletes ranges, which later reads of the batch would not notice.
             cx.seal();
         }
-        let call = Call { command, handler, args, position, namespace };
+        let call = Call { command, handler, args, position, namespace, work };
         match self.run_write(&mut cx.batch, cx.descriptor.slots, (&mut cx.changes, recorder), &call)
         {
             Ok(reply) => Ok(CommandEffect::reply(reply)),

@@ -8,6 +8,7 @@ mod loads;
 mod removed;
 mod split;
 mod transaction;
+mod work;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

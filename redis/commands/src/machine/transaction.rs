@@ -6,7 +6,7 @@
 //! * Every statement has its own position, hence its own version and seed. With a shared version,
 //!   `HSET k; DEL k; HSET k` would revive old fields.
 //! * A statement that fails is undone alone, as in Redis.
-//! * A transaction that writes or returns too much is undone as a whole.
+//! * A transaction that reads, writes or returns too much is undone as a whole.
 
 use std::collections::BTreeMap;
 
@@ -20,13 +20,17 @@ use neokv_resp::Reply;
 use super::{Call, CommandEffect, EntryContext, Target, fault, write_command};
 use crate::command::{Command, Handler};
 use crate::error::CommandError;
-use crate::keyspace::WriteBatch;
 use crate::keyspace::journal::Recorder;
 use crate::keyspace::reply_limit::reply_bytes;
+use crate::keyspace::{Work, WriteBatch};
 
 /// The reply to a transaction that was undone because of its size.
 pub const TOO_LARGE: &str = "EXECABORT Transaction discarded because it would write or return too \
                              much data; split it into smaller transactions";
+
+/// The reply to a transaction that was undone because of its work.
+pub const TOO_MUCH_WORK: &str = "EXECABORT Transaction discarded because it would read too much \
+                                 data while other writes wait; split it into smaller transactions";
 
 /// How often a transaction is run again, at most. See [`Unsaved`].
 const MOST_RERUNS: usize = 64;
@@ -78,6 +82,7 @@ enum Run {
     /// The statement at this index failed after it had written.
     Failed(u64, Reply),
     TooLarge,
+    TooMuchWork,
     Locked,
 }
 
@@ -88,6 +93,7 @@ impl EntryContext {
         (cx, recorder): Target<'_, '_>,
         position: u64,
         transaction: &proto::Transaction,
+        work: Option<&Work>,
     ) -> Result<CommandEffect, ApplyError> {
         let mut statements = Vec::with_capacity(transaction.statements.len());
         for (position, statement) in (position..).zip(&transaction.statements) {
@@ -97,7 +103,7 @@ impl EntryContext {
                 return Ok(CommandEffect { outcome: Outcome::Misrouted, undone_bytes: 0 });
             }
             let proto::Statement { namespace, args } = statement;
-            statements.push(Call { command, handler, args, position, namespace: *namespace });
+            statements.push(Call { command, handler, args, position, namespace: *namespace, work });
         }
         let mut failed = BTreeMap::new();
         let effects = recorder.as_ref().map_or(0, |it| it.count());
@@ -111,6 +117,7 @@ impl EntryContext {
             recorder.iter_mut().for_each(|it| it.truncate(effects));
             match run {
                 Run::Failed(index, reply) => failed.insert(index, reply),
+                Run::TooMuchWork => return Ok(CommandEffect::reply(Reply::error(TOO_MUCH_WORK))),
                 Run::Locked => return Ok(CommandEffect::LOCKED),
                 _ => break,
             };
@@ -143,6 +150,7 @@ impl EntryContext {
                 Ok(reply) => reply,
                 Err(error) if error.is_fault() => return Err(fault(error)),
                 Err(CommandError::LimitExceeded) => return Ok(Run::TooLarge),
+                Err(CommandError::TooMuchWork) => return Ok(Run::TooMuchWork),
                 Err(CommandError::Locked(_)) => return Ok(Run::Locked),
                 Err(error) => error.reply(),
             };

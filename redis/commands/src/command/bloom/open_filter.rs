@@ -1,21 +1,21 @@
 //! A filter that a command has opened: its settings are read once, and written back at the end.
 
-use std::cell::Cell;
-
 use bytes::Bytes;
 use neokv_encoding::DecodeError;
 use neokv_encoding::bloom::{Block, BlockId, FILTER_ROW, Filter, Item};
+use neokv_encoding::level::WORK_LIMIT;
 use neokv_encoding::metadata::KeyType;
 
+use super::block_cache::BlockCache;
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, Tx, View};
 
 const NO_SETTINGS: DecodeError =
     DecodeError::Invalid { what: "Bloom filter", why: "the row with its settings is missing" };
 
-/// The blocks that one command may read. Items that are present write nothing, so the write limit
-/// does not bound them. Apply counts too, so changing this needs a format level.
-const MAX_READS: u32 = 1 << 22;
+/// The limit on the items of one command times the sub-filters. Apply checks it too, so changing it
+/// needs a format level.
+const MAX_READS: usize = 1 << 22;
 
 /// What has become of an item.
 pub(super) enum Added {
@@ -31,7 +31,9 @@ pub(super) struct OpenFilter {
     filter: Filter,
     /// Whether `filter` differs from its row.
     is_changed: bool,
-    reads: Cell<u32>,
+    cache: BlockCache,
+    /// The blocks that were asked for, in an entry below [`WORK_LIMIT`].
+    reads: usize,
 }
 
 impl OpenFilter {
@@ -43,7 +45,8 @@ impl OpenFilter {
             rows,
             filter: Filter::decode(&row)?,
             is_changed: false,
-            reads: Cell::new(0),
+            cache: BlockCache::default(),
+            reads: 0,
         }))
     }
 
@@ -56,17 +59,34 @@ impl OpenFilter {
         let mut rows = tx.create(key, KeyType::Bloom)?;
         // The row with the settings counts too, so the collection is never empty.
         rows.grow()?;
-        Ok(OpenFilter { rows, filter, is_changed: true, reads: Cell::new(0) })
+        Ok(OpenFilter { rows, filter, is_changed: true, cache: BlockCache::default(), reads: 0 })
     }
 
     pub(super) fn filter(&self) -> &Filter {
         &self.filter
     }
 
-    pub(super) fn contains(&self, view: &View<'_>, item: Item) -> Result<bool, CommandError> {
+    /// Prepares for this many items, of which at most `new_items` are added. If they are too many,
+    /// it fails before any of the work is done.
+    pub(super) fn expect_items(
+        &mut self,
+        view: &View<'_>,
+        items: usize,
+        new_items: usize,
+    ) -> Result<(), CommandError> {
+        let reads = items.saturating_mul(self.filter.sub_filters_after(new_items as u64));
+        if reads > MAX_READS && view.level() >= WORK_LIMIT {
+            return Err(too_many_reads());
+        }
+        self.cache = BlockCache::for_reads(reads);
+        Ok(())
+    }
+
+    pub(super) fn contains(&mut self, view: &View<'_>, item: Item) -> Result<bool, CommandError> {
         for sub_filter in self.filter.sub_filters() {
-            let block = self.block(view, sub_filter.block_of(item))?;
-            if block.is_some_and(|block| sub_filter.contains(&block, item)) {
+            let has_item =
+                |block: Option<&Block>| block.is_some_and(|it| sub_filter.contains(it, item));
+            if self.with_block(view, sub_filter.block_of(item), has_item)? {
                 return Ok(true);
             }
         }
@@ -80,13 +100,14 @@ impl OpenFilter {
         let Some(sub_filter) = self.filter.count_item() else { return Ok(Added::NoRoom) };
         self.is_changed = true;
         let id = sub_filter.block_of(item);
-        let stored = self.block(&tx.view(), id)?;
+        let stored = self.with_block(&tx.view(), id, |block| block.cloned())?;
         if stored.is_none() {
             self.rows.grow()?;
         }
         let mut block = stored.unwrap_or(Block::EMPTY);
         sub_filter.insert(&mut block, item);
         tx.put_part(&self.rows, &id.encode(), block.as_bytes())?;
+        self.cache.insert(id, Some(block));
         Ok(Added::New)
     }
 
@@ -97,14 +118,33 @@ impl OpenFilter {
         tx.store(self.rows)
     }
 
-    fn block(&self, view: &View<'_>, id: BlockId) -> Result<Option<Block>, CommandError> {
-        self.reads.update(|reads| reads + 1);
-        if self.reads.get() > MAX_READS {
-            return Err(CommandError::custom(format!(
-                "ERR the items times the sub-filters exceed {MAX_READS}; send fewer items at once"
-            )));
+    /// Shows a block to `read`. It is `None` if the block has no row.
+    fn with_block<T>(
+        &mut self,
+        view: &View<'_>,
+        id: BlockId,
+        read: impl FnOnce(Option<&Block>) -> T,
+    ) -> Result<T, CommandError> {
+        if view.level() < WORK_LIMIT {
+            self.reads += 1;
+            if self.reads > MAX_READS {
+                return Err(too_many_reads());
+            }
+        }
+        if let Some(block) = self.cache.get(id) {
+            view.charge_element(0)?;
+            return Ok(read(block.as_ref()));
         }
         let row = view.part(&self.rows, &id.encode())?;
-        Ok(row.map(|row| Block::decode(&row)).transpose()?)
+        let block = row.map(|row| Block::decode(&row)).transpose()?;
+        let result = read(block.as_ref());
+        self.cache.insert(id, block);
+        Ok(result)
     }
+}
+
+fn too_many_reads() -> CommandError {
+    CommandError::custom(format!(
+        "ERR the items times the sub-filters exceed {MAX_READS}; send fewer items at once"
+    ))
 }

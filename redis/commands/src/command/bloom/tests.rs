@@ -68,6 +68,12 @@ fn a_full_filter_scales_or_refuses() {
     assert!(bench.run("BF.ADD long 255").contains("limit of 255 sub-filters"));
     let slow = format!("BF.MADD long{}", " 254".repeat(17_000));
     assert!(bench.run(&slow).contains("send fewer items"));
+    // An old entry counts the blocks that it asks for, and the first sub-filter has this item.
+    let quick = format!("BF.MADD long{}", " 0".repeat(17_000));
+    assert!(bench.run(&quick).contains("send fewer items"));
+    bench.level = neokv_encoding::level::WORK_LIMIT - 1;
+    assert!(bench.run(&slow).contains("send fewer items"));
+    assert!(bench.run(&quick).starts_with("[false, false"));
     (0..255).for_each(|item| assert_eq!(bench.run(&format!("BF.EXISTS long {item}")), "true"));
 }
 

@@ -9,6 +9,9 @@ use crate::error::CommandError;
 /// Every member near a polygon is tested against every edge, also in apply.
 const MAX_VERTICES: usize = 1024;
 
+/// Testing this many edges counts as one step of work.
+const EDGES_PER_STEP: usize = 32;
+
 /// At least three vertices. The last one is joined to the first.
 pub struct Polygon(Vec<Point>);
 
@@ -29,6 +32,11 @@ impl Polygon {
         }
         let vertices = args::pairs(words, 1).take(count).map(|(x, y)| words::point(x, y));
         Ok((Polygon(vertices.collect::<Result<_, _>>()?), args::rest(words, 1 + 2 * count)))
+    }
+
+    /// The steps of work that it takes to test one point.
+    pub fn steps_per_point(&self) -> u64 {
+        (self.0.len() / EDGES_PER_STEP) as u64
     }
 
     /// The mean of the vertices in space, projected onto the surface. Distances count from here.

@@ -96,12 +96,14 @@ fn find(view: &View<'_>, query: &Query) -> Result<Vec<Match>, CommandError> {
     let (Some(zset), Some(area)) = (&query.source, query.area()) else { return Ok(Vec::new()) };
     let count = query.count.unwrap_or(usize::MAX);
     let (mut matches, mut limit) = (Vec::new(), view.reply_limit());
+    let polygon_steps = query.polygon.as_ref().map_or(0, |it| it.steps_per_point());
     'cells: for cell in area.cells() {
         let scores = cell.scores();
         let end = Some(ScoreSpan::position(scores.end, b""));
         let span = ScoreSpan { start: ScoreSpan::position(scores.start, b""), end };
         let mut rows = view.by_score(zset, &span, Direction::Forward)?;
         while let Some((score, member)) = rows.next_ref()? {
+            view.charge(polygon_steps)?;
             let point = Point::of_score(score);
             let is_inside = |_: &f64| query.polygon.as_ref().is_none_or(|it| it.contains(point));
             let Some(meters) = area.distance_to(point).filter(is_inside) else { continue };

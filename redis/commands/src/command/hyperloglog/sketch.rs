@@ -23,6 +23,9 @@ pub(super) const MAX_BYTES: usize = HEADER_BYTES + 2 * REGISTERS;
 /// `hll-sparse-max-bytes`, and no setting here, because all replicas must agree.
 const MAX_SPARSE_BYTES: usize = 3000;
 
+/// Scanning this many bytes of a sparse sketch counts as one step of work.
+const SPARSE_BYTES_PER_STEP: usize = 128;
+
 /// A string with a valid header. Sparse registers are checked when they are used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Sketch {
@@ -53,6 +56,11 @@ impl Sketch {
 
     pub fn encode(&self) -> Vec<u8> {
         [self.header.as_slice(), &self.body].concat()
+    }
+
+    /// The steps of work that it takes to find a register. A sparse sketch is scanned for it.
+    pub fn steps_per_raise(&self) -> u64 {
+        if self.is_dense() { 0 } else { (self.body.len() / SPARSE_BYTES_PER_STEP) as u64 }
     }
 
     pub fn is_dense(&self) -> bool {

@@ -20,6 +20,9 @@ const BASE_WORK: usize = 32 << 20;
 const WORK_PER_BYTE: usize = 64;
 const MAX_WORK: usize = 1 << 30;
 
+/// This much work is one step of its request's. [`MAX_WORK`] stays within the limit on those.
+const WORK_PER_STEP: usize = 256;
+
 /// More work than this leaves the thread that serves other connections.
 const LONG_WORK: usize = 256 << 10;
 
@@ -34,6 +37,8 @@ type Result<T> = std::result::Result<T, CommandError>;
 #[derive(Default)]
 pub(super) struct Work {
     done: Cell<usize>,
+    /// How much of that the request has been charged for.
+    charged_steps: Cell<usize>,
     document_bytes: Cell<usize>,
     regexes: RefCell<Regexes>,
     /// Whether the command repeats a write of another server.
@@ -76,6 +81,9 @@ impl<'q> Query<'q> {
     pub(super) fn charge(&self, work: usize) -> Result<()> {
         let Work { done, document_bytes, .. } = self.work;
         done.update(|done| done.saturating_add(work));
+        // A transaction has many commands, and so a limit of its own.
+        let steps = done.get() / WORK_PER_STEP;
+        self.view.charge(steps.saturating_sub(self.work.charged_steps.replace(steps)) as u64)?;
         if done.get() <= LONG_WORK {
             return Ok(());
         }

@@ -27,6 +27,11 @@ impl<'a> Tx<'a> {
         handler: impl FnOnce(&mut Self) -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         let result = handler(self);
+        // A handler may have ignored the error of a read, and so have another effect than without
+        // a limit.
+        if let Some(work) = self.work.filter(|_| result.is_ok()) {
+            work.check()?;
+        }
         let has_lost_edit = result.is_ok() && self.edits.iter().any(|edit| edit.is_unsaved);
         assert!(!has_lost_edit, "a command has changed a collection without storing it");
         result

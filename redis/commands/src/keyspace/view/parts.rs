@@ -1,7 +1,6 @@
 //! Reading the subkeys and scores of an open key, whether they are packed or in rows.
 
 use bytes::Bytes;
-use neokv_encoding::family::Family;
 use neokv_encoding::side;
 use neokv_engine::Direction;
 
@@ -10,6 +9,9 @@ use crate::error::CommandError;
 use crate::keyspace::packed::{Elements, elements_of};
 use crate::keyspace::{OpenKey, ScoreSpan, Scores, Subkeys};
 
+/// The work of finding an element in memory.
+const ELEMENT_STEPS: u64 = 2;
+
 impl<'a> View<'a> {
     /// The elements of a collection, unless they are in rows.
     #[inline]
@@ -17,16 +19,23 @@ impl<'a> View<'a> {
         elements_of(c, self.edits)
     }
 
+    /// Counts the lookup of an element, with this many bytes, in a row that was read before.
+    #[inline]
+    pub(crate) fn charge_element(&self, bytes: usize) -> Result<(), CommandError> {
+        self.read().charge_element(bytes)?;
+        self.charge(ELEMENT_STEPS)
+    }
+
     /// The value of a subkey.
     pub fn part(&self, c: &OpenKey, subkey: &[u8]) -> Result<Option<Bytes>, CommandError> {
         if let Some(elements) = self.packed(c) {
             let value = elements.get(subkey);
-            self.read().charge_element(value.map_or(0, <[u8]>::len))?;
+            self.charge_element(value.map_or(0, <[u8]>::len))?;
             return Ok(value.map(Bytes::copy_from_slice));
         } else if self.hides(c, subkey)? {
             return Ok(None);
         }
-        let value = self.source.read.get(Family::Subkey, &c.row(subkey))?;
+        let value = self.subkey_row(&c.row(subkey))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -36,7 +45,7 @@ impl<'a> View<'a> {
         c: &OpenKey,
         subkey: side::Subkey,
     ) -> Result<Option<Bytes>, CommandError> {
-        let value = self.source.read.get(Family::Subkey, &c.side_row(subkey))?;
+        let value = self.subkey_row(&c.side_row(subkey))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -54,10 +63,10 @@ impl<'a> View<'a> {
     ) -> Result<bool, CommandError> {
         match self.packed(c) {
             Some(elements) => {
-                self.read().charge_element(0)?;
+                self.charge_element(0)?;
                 Ok(elements.get(subkey).is_some())
             }
-            None => Ok(self.source.read.get(Family::Subkey, &c.row(subkey))?.is_some()),
+            None => Ok(self.subkey_row(&c.row(subkey))?.is_some()),
         }
     }
 
@@ -106,11 +115,12 @@ impl<'a> View<'a> {
         if c.is_packed() {
             return self.part(c, subkey);
         }
-        let Some(value) = self.source.read.get(Family::Subkey, &c.row(subkey))? else {
+        let Some(value) = self.subkey_row(&c.row(subkey))? else {
             return Ok(None);
         };
+        // Not counted as work, because other replicas have other rows in their caches.
         if value.was_missed()
-            && let Ok(rows) = self.parts_from(c, subkey, direction)
+            && let Ok(rows) = self.charging(None).parts_from(c, subkey, direction)
         {
             rows.read_ahead();
         }
