@@ -28,6 +28,10 @@ use self::login::Login;
 use crate::namespace::OPEN_NAMESPACE;
 use crate::process::budget::{Budget, Reservation, Shares};
 
+/// An empty push, which tells an embedded client that the next value is no reply. The protocol does
+/// not tell that of a message in RESP2, or of a line of MONITOR.
+pub(crate) const MESSAGE_MARK: &[u8] = b">0\r\n";
+
 /// No command has been run yet.
 const NO_COMMAND: usize = usize::MAX;
 
@@ -55,6 +59,8 @@ pub struct Client {
     pub local: SocketAddr,
     /// Whether that is the Sentinel port.
     pub(crate) is_for_sentinel: bool,
+    /// See [`Client::is_embedded`].
+    embedded: AtomicBool,
     /// When it came.
     pub since: Instant,
     /// Shared by all connections, for what they keep between commands.
@@ -127,6 +133,7 @@ impl Client {
             peer,
             local,
             is_for_sentinel: all.sentinel_port.get() == Some(&local.port()),
+            embedded: AtomicBool::new(false),
             since: Instant::now(),
             budget: Arc::clone(&all.budget),
             seat: Mutex::new(all.seats.charge(OPEN_NAMESPACE, 1)),
@@ -151,6 +158,17 @@ impl Client {
             busy: AtomicBool::new(false),
             waker: AtomicWaker::new(),
         }
+    }
+
+    /// Whether it is a connection of the embedded database. Such a client gets exactly one reply
+    /// for each command, and [`MESSAGE_MARK`] before everything else.
+    pub(crate) fn is_embedded(&self) -> bool {
+        self.embedded.load(Ordering::Relaxed)
+    }
+
+    /// Makes it an embedded client, before it is served.
+    pub(crate) fn embed(&self) {
+        self.embedded.store(true, Ordering::Relaxed);
     }
 
     /// The namespace that the connection counts for: the default one until it authenticates.

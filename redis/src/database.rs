@@ -3,15 +3,15 @@
 //! A [`Connection`] is served like any client, over a socket pair that has no address. So every
 //! command behaves as it does on a server, and there is no second path to keep right.
 
+mod connection;
+
 use std::ffi::OsString;
-use std::io::{self, Read, Write};
-use std::os::unix::net::UnixStream;
+use std::io;
 use std::path::Path;
 
-use bytes::BytesMut;
-use neokv_resp::client::{Decoder, Value, encode_command};
 use tokio::runtime::{Builder, Runtime};
 
+pub use self::connection::Connection;
 use crate::config::{self, ConfigError, Request, Settings};
 use crate::node::{Deployment, Node, NodeError};
 
@@ -90,7 +90,7 @@ impl Database {
         let (runtime, node) = self.open.as_ref().expect("it is open until it is dropped");
         let _entered = runtime.enter();
         let stream = node.server.as_ref().expect("it serves while it is open").connect()?;
-        Ok(Connection { stream, decoder: Decoder::default(), input: BytesMut::new() })
+        Ok(Connection::over(stream))
     }
 }
 
@@ -132,53 +132,10 @@ fn outside_runtime<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// One client of a [`Database`].
-pub struct Connection {
-    stream: UnixStream,
-    decoder: Decoder,
-    input: BytesMut,
-}
-
-impl Connection {
-    /// Runs a command, and waits for its reply. A write is on the disk by then.
-    ///
-    /// # Errors
-    /// The reply is an error, or the database was closed.
-    pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, DatabaseError> {
-        if words.is_empty() {
-            // A server would not answer.
-            return Err(DatabaseError::Reply("ERR empty command".into()));
-        }
-        let mut command = BytesMut::new();
-        encode_command(words, &mut command);
-        self.stream.write_all(&command)?;
-        self.receive()
-    }
-
-    /// Waits for the next message of a subscription.
-    ///
-    /// # Errors
-    /// As for [`Connection::call`].
-    pub fn receive(&mut self) -> Result<Value, DatabaseError> {
-        let mut chunk = [0; 16 << 10];
-        loop {
-            match self.decoder.next(&mut self.input).map_err(io::Error::other)? {
-                Some(Value::Error(text)) => return Err(DatabaseError::Reply(text)),
-                Some(value) => return Ok(value),
-                None => {}
-            }
-            match self.stream.read(&mut chunk) {
-                Ok(0) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-                Ok(length) => self.input.extend_from_slice(chunk.split_at(length).0),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use neokv_resp::client::Value;
+
     use super::*;
 
     #[test]

@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use neokv_resp::Protocol;
 use parking_lot::Mutex;
 
-use crate::clients::Client;
+use crate::clients::{Client, MESSAGE_MARK};
 use crate::process::budget::Reservation;
 
 /// Bytes that may wait for a subscriber before it is disconnected, as in Redis.
@@ -118,6 +118,9 @@ impl Inbox {
             && out.len() < size
             && let Some(frame) = frames.front()
         {
+            if *moved == 0 && self.client.is_embedded() {
+                out.put_slice(MESSAGE_MARK);
+            }
             if *moved == 0 && !frame.starts_with(b"+") {
                 out.put_u8(if protocol == Protocol::Resp3 { b'>' } else { b'*' });
             }

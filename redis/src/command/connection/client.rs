@@ -351,6 +351,9 @@ fn reply(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let session = &mut *cx.session;
     if args::is(word, "on") {
         session.replies = ReplyMode::On;
+    } else if session.client.is_embedded() {
+        let text = "ERR an embedded connection waits for every reply, so replies stay on";
+        return Err(CommandError::custom(text));
     } else if args::is(word, "off") {
         session.replies = ReplyMode::Off;
     } else if args::is(word, "skip") {

@@ -128,7 +128,7 @@ impl Server {
         let stopped = self.stop.subscribe();
         self.tasks.push(task::spawn(async move {
             let next = || async { Ok((socket.accept().await?, UNIX_PEER)) };
-            let admit = |stream, peer| admit(&context, &threads, stream, peer, &None);
+            let admit = |stream, peer| admit(&context, &threads, stream, peer, &None, false);
             accept(next, stopped, admit).await;
         }));
         Ok(())
@@ -139,7 +139,7 @@ impl Server {
     pub(crate) fn connect(&self) -> io::Result<UnixStream> {
         let (ours, theirs) = UnixStream::pair()?;
         ours.set_nonblocking(true)?;
-        admit(&self.context, &self.threads, unix::as_tcp(ours)?, UNIX_PEER, &None);
+        admit(&self.context, &self.threads, unix::as_tcp(ours)?, UNIX_PEER, &None, true);
         Ok(theirs)
     }
 
@@ -201,7 +201,7 @@ impl Acceptors {
         let (context, threads) = (Arc::clone(&self.context), Arc::clone(&self.threads));
         let admit = move |stream, peer| {
             let tls = tls.as_ref().map(|tls| tls.current(&context.settings.config));
-            admit(&context, &threads, stream, peer, &tls);
+            admit(&context, &threads, stream, peer, &tls, false);
         };
         async move { accept(|| listener.accept(), stopped, admit).await }
     }
@@ -311,6 +311,7 @@ fn admit(
     stream: TcpStream,
     peer: SocketAddr,
     tls: &Option<TlsAcceptor>,
+    is_embedded: bool,
 ) {
     context.stats.connections.fetch_add(1, Ordering::Relaxed);
     // The client may have gone already: the first read will tell.
@@ -321,7 +322,12 @@ fn admit(
         SocketAddr::new(bind.copied().unwrap_or(peer.ip()), context.identity.port())
     });
     match context.clients.admit(context.limits.clients, peer, local) {
-        Some(client) => threads.spawn(serve(Arc::clone(context), stream, client, tls.clone())),
+        Some(client) => {
+            if is_embedded {
+                client.embed();
+            }
+            threads.spawn(serve(Arc::clone(context), stream, client, tls.clone()));
+        }
         None => {
             context.stats.rejected_connections.fetch_add(1, Ordering::Relaxed);
             refuse(stream);

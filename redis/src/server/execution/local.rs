@@ -50,6 +50,10 @@ pub(crate) async fn run_session(
         quota::charge_replies(link, session);
     }
     Ok(match outcome {
+        // An embedded client learns from this that it has all confirmations.
+        Ok(Reply::Push(parts)) if parts.is_empty() && link.client.is_embedded() => {
+            Outcome::Reply(Ok(Reply::Ok))
+        }
         // Its replies were in the inbox, in their place among the messages.
         Ok(Reply::Push(parts)) if parts.is_empty() => Outcome::Encoded { bytes: 0, error: None },
         outcome => Outcome::Reply(outcome),

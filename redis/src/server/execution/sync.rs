@@ -37,6 +37,7 @@ use crate::session::Session;
 /// Each transfer holds a thread, a snapshot and a batch of records.
 static TRANSFERS: Semaphore = Semaphore::const_new(2);
 const TOO_MANY: &str = "TRYAGAIN two RDB transfers are already in progress";
+const NOT_EMBEDDED: &str = "ERR an embedded connection cannot receive an RDB file; use SAVE";
 pub(super) const UNRESOLVED: &str = "TRYAGAIN a transaction across Regions has not finished";
 
 /// Largest chunk on its way to the connection.
@@ -70,6 +71,7 @@ pub(crate) async fn send_rdb(
     args: &Args,
 ) -> Result<Outcome, CloseReason> {
     let permit = match (link.context.store.config().stands_alone, session.is_rdb_only) {
+        _ if link.client.is_embedded() => Err(NOT_EMBEDDED),
         (false, _) => Err(NOT_STANDALONE),
         (true, false) => Err(NO_REPLICAS),
         (true, true) => TRANSFERS.try_acquire().map_err(|_| TOO_MANY),

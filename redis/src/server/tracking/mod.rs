@@ -21,6 +21,7 @@ use neokv_resp::{Protocol, Reply};
 use super::Context;
 use super::admission;
 use super::connection::link::{CloseReason, Interrupt, Link};
+use crate::clients::MESSAGE_MARK;
 use crate::clients::invalidations::Invalidation;
 use crate::command::connection::tracking::{NO_TARGET, Request};
 use crate::command::declare::Role;
@@ -173,6 +174,9 @@ fn append(link: &mut Link, session: &Session) {
         if *of != identity {
             has_foreign = true;
         } else if let Some(push) = encode(session, message) {
+            if link.client.is_embedded() {
+                link.output.buffer().extend_from_slice(MESSAGE_MARK);
+            }
             link.output.push(&push, session.protocol);
         }
     }
