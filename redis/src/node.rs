@@ -71,6 +71,7 @@ use crate::server::blocking::park;
 use crate::server::connection::tls;
 use crate::server::execution::{indexer, last_save, save};
 use crate::server::feed::{keeper, poller};
+use crate::server::remote::startup;
 use crate::server::routing::scope;
 use crate::server::spanning::sweeper;
 use crate::server::tracking::feeds;
@@ -228,6 +229,7 @@ impl Node {
             context.services.feed().settle().await;
         }
         if context.proxy {
+            startup::catch_up(context).await;
             self.tasks.push(task::spawn(sentinel::announce(Arc::clone(context), stop())));
         }
         let threads = Threads::start(config.threads)

@@ -14,6 +14,7 @@
 //! * A client gets its reply only when the other stores have acknowledged its messages and
 //!   subscriptions (`Peers::acknowledged`). Whatever it sends next, through whichever store, can
 //!   therefore not overtake them.
+//! * A store that starts serves no client until it has the counts (`server::remote::startup`).
 //! * A store that misses the timeout for that is not waited for until it answers in time again.
 
 pub mod notice;
@@ -191,6 +192,20 @@ impl Peers {
         let others = self.cluster.iter().flat_map(|cluster| cluster.others());
         let chosen = others.filter(|(store, is_up)| *is_up && is_chosen(*store));
         self.ask_each(request, chosen.map(|(store, _)| store).collect())
+    }
+
+    /// The IDs of the other stores that count as down.
+    pub(crate) fn down(&self) -> BTreeSet<u64> {
+        let others = self.cluster.iter().flat_map(|cluster| cluster.others());
+        others.filter(|(_, is_up)| !is_up).map(|(store, _)| store).collect()
+    }
+
+    /// Whether [`Peers::acknowledged`] waits for this store.
+    pub(crate) fn awaits(&self, store: u64) -> bool {
+        let Some(cluster) = &self.cluster else { return false };
+        let mut outboxes = cluster.outboxes.lock();
+        cluster.refresh(&mut outboxes);
+        outboxes.by_store.get(&store).is_some_and(|outbox| !outbox.is_stalled())
     }
 
     /// Whether the routes have this store.

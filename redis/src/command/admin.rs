@@ -11,6 +11,7 @@ use super::{Args, Command, CommandResult, Handler, args, pubsub};
 use crate::access::acl::Visibility;
 use crate::error::CommandError;
 use crate::namespace::parse_database;
+use crate::peers::rpc::{Empty, PauseTerms, Question};
 use crate::session::ReplyMode;
 use crate::state::admin::CommandLog;
 use crate::state::host::Host;
@@ -99,6 +100,9 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
         categories: &["@keyspace", "@dangerous"],
         roles: &[SwapsDatabases, NotQueued];
 };
+
+/// How long a pause waits for a store that counts as down. It may just have come back.
+const DOWN_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The reply to SWAPDB on a store of a cluster.
 pub(crate) const NOT_ALONE: &str = "ERR SWAPDB is supported only on a standalone server";
@@ -228,12 +232,34 @@ pub(super) fn pause(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         .ok_or_else(|| CommandError::custom("ERR timeout is not an integer or out of range"))?;
     let ms = u64::try_from(ms).map_err(|_| CommandError::custom("ERR timeout is negative"))?;
     cx.host.services().admin.pause.begin(Duration::from_millis(ms), holds_reads);
-    Ok(Reply::Ok)
+    on_other_stores(cx, Question::PauseClients(PauseTerms { time_ms: ms, holds_reads }))
 }
 
 pub(super) fn unpause(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     cx.host.services().admin.pause.lift();
-    Ok(Reply::Ok)
+    on_other_stores(cx, Question::UnpauseClients(Empty {}))
+}
+
+/// Answers OK once the other stores have begun or ended a pause too, if this one is a proxy.
+fn on_other_stores(cx: &mut SessionCx<'_>, question: Question) -> CommandResult {
+    let peers = &cx.host.services().peers;
+    if !peers.is_one_server() {
+        return Ok(Reply::Ok);
+    }
+    let up = peers.up();
+    let expected = up.len();
+    let of_up = peers.ask_each(question.clone().into(), up);
+    let of_down = peers.ask_each(question.into(), peers.down());
+    cx.session.defer(async move {
+        let (answers, _) = tokio::join!(of_up, tokio::time::timeout(DOWN_TIMEOUT, of_down));
+        match expected.saturating_sub(answers.len()) {
+            0 => Ok(Reply::Ok),
+            missing => Err(CommandError::custom(format!(
+                "ERR outcome unknown: {missing} of the stores did not answer; the command has \
+                 taken effect on the rest"
+            ))),
+        }
+    })
 }
 
 /// SWAPDB without a server around it. A handler cannot wait, so the server runs SWAPDB itself.

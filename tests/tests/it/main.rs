@@ -96,6 +96,8 @@ mod prometheus;
 #[cfg(test)]
 mod promises;
 #[cfg(test)]
+mod proxies;
+#[cfg(test)]
 mod ranks;
 #[cfg(test)]
 mod read_pool;

@@ -62,6 +62,11 @@ impl Remote {
         self.stores.remove(&store);
     }
 
+    /// Whether there is a copy for a store.
+    pub(crate) fn has_copy(&self, store: u64) -> bool {
+        self.stores.contains_key(&store)
+    }
+
     /// Notes that a store is alive. False if there is no copy for it.
     pub(crate) fn renew(&mut self, store: u64) -> bool {
         self.stores.get_mut(&store).map(|store| store.heard = Instant::now()).is_some()

@@ -175,7 +175,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Connection;
                 ];
             "client|pause", -3, session!(admin::pause), [Admin NoScript Loading Stale], "2.9.50",
                 "O(1)",
-                "Hold back this node's commands, or only its writes, for some milliseconds.",
+                "Hold back all commands, or only writes, for some milliseconds.",
                 arguments: &[
                     integer("timeout"),
                     one_of("mode", &[token("WRITE"), token("ALL")]).optional().since("6.2.0")

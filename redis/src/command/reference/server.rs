@@ -133,8 +133,9 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "client|pause client|unpause",
-        "Affects only the clients of this node. Commands under way finish. Expired keys are \
-         hidden, also from `RANDOMKEY`, and removed in the background after the pause. \
+        "Affects the clients of this node; with `--proxy`, those of all stores. Commands under way \
+         finish. Expired keys are hidden, also from `RANDOMKEY`, and removed in the background \
+         after the pause. \
          `CLIENT UNBLOCK` returns 0 for a paused client until its command has begun to wait. \
          `CLIENT UNPAUSE`, `AUTH`, `HELLO`, `RESET` and `QUIT` are never held back.",
     ),

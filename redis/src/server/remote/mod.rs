@@ -34,6 +34,7 @@ pub(crate) mod leader;
 mod notices;
 pub(crate) mod refusal;
 pub(crate) mod requests;
+pub(crate) mod startup;
 #[cfg(test)]
 mod tests;
 

@@ -1,9 +1,12 @@
 //! The receiving end of [`crate::peers`]: doing what another store asks for.
 
+use std::time::Duration;
+
 use neokv_encoding::catalog::Catalog;
 use neokv_raftstore::Role;
 use prost::Message;
 
+use super::startup;
 use crate::command::connection::others;
 use crate::peers::notice::Notice;
 use crate::peers::rpc::{
@@ -30,6 +33,19 @@ pub(super) async fn answer(context: &Context, question: Question) -> Option<Resp
         }
         Question::RenewLease(request) => {
             Response::Data(Data { bytes: renewal(context, request)?.encode_to_vec().into() })
+        }
+        Question::PauseClients(terms) => {
+            let time = Duration::from_millis(terms.time_ms);
+            context.services.admin.pause.begin(time, terms.holds_reads);
+            Response::ack(true)
+        }
+        Question::UnpauseClients(_) => {
+            context.services.admin.pause.lift();
+            Response::ack(true)
+        }
+        Question::ProxyState(store) => {
+            let state = startup::state_for(context, store).await?;
+            Response::Data(Data { bytes: state.encode_to_vec().into() })
         }
         Question::KillFunctions(namespace) => {
             Response::ack(scripts.kill_kind(namespace, true).is_ok())

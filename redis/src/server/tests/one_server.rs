@@ -249,3 +249,27 @@ async fn clients_of_all_stores_are_listed_unblocked_and_killed() {
     assert_eq!(admin.ask("CLIENT LIST").await.lines().count(), 1);
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_holds_the_writes_of_all_stores() {
+    let cluster = one_server().await;
+    let mut admin = cluster.client(2).await;
+    admin.check(&[("CLIENT PAUSE 600000 WRITE", "OK")]).await;
+    let mut writers = [cluster.client(1).await, cluster.client(3).await];
+    for writer in &mut writers {
+        writer.check(&[("GET k", "nil")]).await;
+        writer.send("SET k v").await;
+    }
+    let is_held = |line: &&str| field(line, "flags").contains('b');
+    until(&mut admin, "CLIENT LIST", |list| list.lines().filter(is_held).count() == 2).await;
+    admin.check(&[("GET k", "nil")]).await;
+    cluster.client(3).await.check(&[("CLIENT UNPAUSE", "OK")]).await;
+    for writer in &mut writers {
+        assert_eq!(writer.receive().await, "OK");
+    }
+    admin.check(&[("SET k w", "OK")]).await;
+
+    cluster.network.cut_one_way(2, 3);
+    admin.check(&[("CLIENT PAUSE 1 WRITE", "ERR outcome unknown: 1 of the stores…")]).await;
+    cluster.stop().await;
+}
