@@ -25,7 +25,10 @@ fn assert_refused(program: &str, dir: &Path, owner: &str, meta: &str) {
         "neokv" => "--port=0".to_owned(),
         "neostore" => format!("--port=0 --store-port=0 --meta={meta}"),
         _ => {
-            format!("--bootstrap --bind=127.0.0.1:0 --member=1=127.0.0.1:{}", free_port().unwrap())
+            format!(
+                "--id=1 --bootstrap --bind=127.0.0.1:0 --member=1=127.0.0.1:{}",
+                free_port().unwrap()
+            )
         }
     };
     let arguments = Vec::from_iter(arguments.split(' '));
