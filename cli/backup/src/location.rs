@@ -57,11 +57,18 @@ pub enum Access {
     Archive,
 }
 
+/// The ways to the storage.
+struct Clients {
+    uploads: Arc<dyn ObjectStore>,
+    /// For all other requests.
+    store: Arc<dyn ObjectStore>,
+}
+
 /// An open location. Its calls block, and several threads may make them at once.
 pub struct Location {
     /// As the user has written it.
     pub name: String,
-    store: Arc<dyn ObjectStore>,
+    clients: Clients,
     /// `None` for a bucket.
     dir: Option<PathBuf>,
     owner: Option<KeepOwner>,
@@ -88,12 +95,12 @@ impl Location {
         let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
         let runtime = runtime.map_err(BackupError::Runtime)?;
         let dir = Location::check(text)?;
-        let store = match &dir {
+        let clients = match &dir {
             Some(dir) => directory(dir, access).map_err(|why| failed(text.into(), &*why))?,
             None => bucket(text)?,
         };
         let owner = dir.as_deref().map(KeepOwner::of);
-        Ok(Location { name: text.into(), store, dir, owner, runtime })
+        Ok(Location { name: text.into(), clients, dir, owner, runtime })
     }
 
     /// Whether reading a file is a download.
@@ -122,7 +129,7 @@ impl Location {
         keep: impl Fn(Object) -> Option<T>,
     ) -> Result<Vec<T>, BackupError> {
         let prefix = Path::from(folder);
-        let objects = self.store.list(Some(&prefix)).try_filter_map(async |meta| {
+        let objects = self.clients.store.list(Some(&prefix)).try_filter_map(async |meta| {
             // A folder that was made by hand is an empty object, which is listed as `folder`.
             let name = meta.location.as_ref().strip_prefix(folder);
             let name = name.and_then(|rest| rest.strip_prefix('/'));
@@ -136,7 +143,7 @@ impl Location {
     /// Reads a file of at most `limit` bytes. The inner error says why there is no such file.
     pub(crate) fn get(&self, path: &str, limit: u64) -> Result<Result<Bytes, String>, BackupError> {
         let read = async {
-            let found = self.store.get(&Path::from(path)).await?;
+            let found = self.clients.store.get(&Path::from(path)).await?;
             match found.meta.size {
                 size if size > limit => Ok(Err(format!("it has {size} bytes, not {limit}"))),
                 _ => found.bytes().await.map(Ok),
@@ -150,7 +157,8 @@ impl Location {
 
     /// Writes a file durably. Readers see all of it or nothing.
     pub(crate) fn put(&self, path: &str, bytes: Vec<u8>) -> Result<(), BackupError> {
-        let written = self.runtime.block_on(self.store.put(&Path::from(path), bytes.into()));
+        let written =
+            self.runtime.block_on(self.clients.uploads.put(&Path::from(path), bytes.into()));
         written.map_err(|error| self.failed(path, &error))?;
         // Pruning may be the first to take a lock, and so create that folder.
         self.give_to_owner(if path.starts_with(LOCKS) { LOCKS } else { path });
@@ -177,7 +185,7 @@ impl Location {
         cancel: impl Future<Output = ()>,
     ) -> Result<bool, BackupError> {
         let paths: Vec<_> = names.iter().map(|name| Ok(Path::from(folder).join(&**name))).collect();
-        let deleted = self.store.delete_stream(futures_util::stream::iter(paths).boxed());
+        let deleted = self.clients.store.delete_stream(futures_util::stream::iter(paths).boxed());
         let outcomes: Option<Vec<_>> = self.runtime.block_on(async {
             tokio::select! {
                 biased;
@@ -220,7 +228,7 @@ impl Location {
         tidy().map_err(|error| failed(self.place(folder), &error))
     }
 
-    /// Runs work on the storage in the background.
+    /// Runs uploads in the background.
     pub(crate) fn spawn<F>(
         &self,
         work: impl FnOnce(Arc<dyn ObjectStore>) -> F,
@@ -228,7 +236,7 @@ impl Location {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
-        self.runtime.spawn(work(Arc::clone(&self.store)))
+        self.runtime.spawn(work(Arc::clone(&self.clients.uploads)))
     }
 
     /// Waits for such work; `None` if it was aborted.
@@ -242,7 +250,7 @@ impl Location {
 
 type Cause = Box<dyn std::error::Error>;
 
-fn directory(dir: &std::path::Path, access: Access) -> Result<Arc<dyn ObjectStore>, Cause> {
+fn directory(dir: &std::path::Path, access: Access) -> Result<Clients, Cause> {
     if access != Access::Existing {
         let absolute = std::path::absolute(dir)?;
         if let Some(store) = absolute.ancestors().find(|it| it.join(marker::FILE_NAME).is_file()) {
@@ -263,7 +271,9 @@ fn directory(dir: &std::path::Path, access: Access) -> Result<Arc<dyn ObjectStor
         }
     }
     std::fs::read_dir(dir)?;
-    Ok(Arc::new(LocalFileSystem::new_with_prefix(dir)?.with_fsync(true)))
+    let store: Arc<dyn ObjectStore> =
+        Arc::new(LocalFileSystem::new_with_prefix(dir)?.with_fsync(true));
+    Ok(Clients { uploads: Arc::clone(&store), store })
 }
 
 /// The bucket and the prefix of `s3://BUCKET/PREFIX`.
@@ -283,7 +293,7 @@ fn split_s3(url: &str) -> Result<(&str, Path), BackupError> {
 }
 
 /// Everything but the bucket and the prefix comes from the `AWS_*` variables.
-fn bucket(url: &str) -> Result<Arc<dyn ObjectStore>, BackupError> {
+fn bucket(url: &str) -> Result<Clients, BackupError> {
     let (bucket, prefix) = split_s3(url)?;
     let _installed_before =
         tokio_rustls::rustls::crypto::ring::default_provider().install_default();
@@ -291,7 +301,13 @@ fn bucket(url: &str) -> Result<Arc<dyn ObjectStore>, BackupError> {
     let is_plain = check_variables(&builder)?.is_some_and(|url| url.scheme() == "http");
     let store = s3::configure(builder, is_plain)?.build();
     let store = store.map_err(|error| failed(url.into(), &error))?;
-    Ok(Arc::new(PrefixStore::new(store, prefix)))
+    let uploads = s3::configure(s3::for_uploads().with_bucket_name(bucket), is_plain)?;
+    let uploads = uploads.with_credentials(Arc::clone(store.credentials())).build();
+    let uploads = uploads.map_err(|error| failed(url.into(), &error))?;
+    Ok(Clients {
+        uploads: Arc::new(PrefixStore::new(uploads, prefix.clone())),
+        store: Arc::new(PrefixStore::new(store, prefix)),
+    })
 }
 
 /// Refuses the values on which object_store would panic. Returns the endpoint, if one is set.

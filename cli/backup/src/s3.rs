@@ -19,7 +19,7 @@ use object_store::client::{
 };
 use object_store::{BackoffConfig, Certificate, ClientConfigKey, ClientOptions, RetryConfig};
 use reqwest::Method;
-use reqwest::header::ETAG;
+use reqwest::header::{ETAG, HeaderMap, HeaderName, HeaderValue};
 
 use crate::error::BackupError;
 
@@ -62,18 +62,33 @@ pub(crate) fn configure(
         retry_timeout: RETRY_TIMEOUT,
     };
     let connector = Connector { timeout, roots };
-    let builder = with_checksums(builder);
     Ok(builder.with_allow_http(is_plain).with_retry(retry).with_http_connector(connector))
 }
 
-/// A bucket with Object Lock refuses an upload without a checksum. SHA-256 costs nothing, because
-/// the signature needs it anyway.
-fn with_checksums(builder: AmazonS3Builder) -> AmazonS3Builder {
+/// Like [`AmazonS3Builder::from_env`], for a client that only uploads.
+///
+/// A bucket with Object Lock refuses an upload without a checksum, and some storage also asks for a
+/// header that names its algorithm. object_store can add that only to all requests of a client.
+/// SHA-256 costs nothing, because the signature needs it anyway.
+pub(crate) fn for_uploads() -> AmazonS3Builder {
     // Amazon's own tools read this variable, for storage that refuses their checksums.
     let wanted = std::env::var("AWS_REQUEST_CHECKSUM_CALCULATION").unwrap_or_default();
-    let is_chosen = builder.get_config_value(&AmazonS3ConfigKey::Checksum).is_some();
-    if is_chosen || wanted.eq_ignore_ascii_case("when_required") {
-        return builder;
+    if wanted.eq_ignore_ascii_case("when_required") {
+        return AmazonS3Builder::from_env();
+    }
+    let mut headers = HeaderMap::new();
+    let algorithm = HeaderName::from_static("x-amz-sdk-checksum-algorithm");
+    headers.insert(algorithm, HeaderValue::from_static("SHA256"));
+    // These options replace all earlier ones, so the variables must come after them.
+    let options = ClientOptions::new().with_default_headers(headers);
+    let mut builder = AmazonS3Builder::new().with_client_options(options);
+    for (name, value) in std::env::vars_os() {
+        if let Some(name) = name.to_str().filter(|name| name.starts_with("AWS_"))
+            && let Ok(key) = name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>()
+            && let Some(value) = value.to_str()
+        {
+            builder = builder.with_config(key, value);
+        }
     }
     builder.with_checksum_algorithm(Checksum::SHA256)
 }
@@ -104,6 +119,8 @@ struct Connector {
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let mut options = options.clone().with_timeout_disabled();
+        // object_store adds and signs these itself. The transport would add them unsigned.
+        options = options.with_default_headers(HeaderMap::new());
         let shuffles = options.get_config_value(&ClientConfigKey::RandomizeAddresses);
         let shuffles = shuffles.is_none_or(|it| neokv_options::parse_bool(&it).unwrap_or(true));
         options = options.with_dns_resolver(Arc::new(Resolver { shuffles }));

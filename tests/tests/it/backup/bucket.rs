@@ -113,11 +113,12 @@ impl State {
                 socket.read_exact(piece)?;
             }
             let words: Vec<&str> = first.split(' ').collect();
-            let is_checksum = |line: &String| {
-                line.starts_with("content-md5: ") || line.starts_with("x-amz-checksum-")
-            };
+            let has = |name: &str| head.iter().any(|line| line.starts_with(name));
+            let names_algorithm = has("x-amz-sdk-checksum-algorithm: ");
             let needs_checksum = self.options.has_object_lock && words[0] == "PUT";
-            let (mut status, mut body) = if needs_checksum && !head.iter().any(is_checksum) {
+            let is_invalid = (needs_checksum && !names_algorithm && !has("content-md5: "))
+                || (names_algorithm && !has("x-amz-checksum-"));
+            let (mut status, mut body) = if is_invalid {
                 (400, b"<Error><Code>InvalidRequest</Code></Error>".to_vec())
             } else {
                 self.reply(words[0], words[1], body)
