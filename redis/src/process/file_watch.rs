@@ -17,6 +17,13 @@ use rustix::io::{Errno, ioctl_fionread};
 /// Room for several events. Those about a single file carry no name.
 const BUFFER_BYTES: usize = 1024;
 
+/// Reading the file, or setting only its atime, is an ACCESS. Renaming any of its links is a MOVE.
+const EVENTS: WatchFlags = WatchFlags::ATTRIB
+    .union(WatchFlags::ACCESS)
+    .union(WatchFlags::MOVE_SELF)
+    .union(WatchFlags::MODIFY)
+    .union(WatchFlags::DELETE_SELF);
+
 /// A thread that follows a file until that is written, moved or deleted. Dropping it waits until
 /// all changes so far are reported.
 pub(crate) struct FileWatch {
@@ -26,21 +33,20 @@ pub(crate) struct FileWatch {
 }
 
 impl FileWatch {
-    /// Gives `report` the attributes of the file: now, and whenever only they have changed.
+    /// Gives `report` the attributes of the file: now, at the end, and whenever they or those of
+    /// the file `other` may have changed.
     pub(crate) fn start(
         path: PathBuf,
+        other: &Path,
         report: impl Fn(&Metadata) + Send + 'static,
     ) -> io::Result<FileWatch> {
         let inotify = Arc::new(inotify::init(CreateFlags::CLOEXEC)?);
-        let events = WatchFlags::ATTRIB
-            | WatchFlags::MODIFY
-            | WatchFlags::MOVE_SELF
-            | WatchFlags::DELETE_SELF;
-        let descriptor = inotify::add_watch(&*inotify, &path, events)?;
+        let descriptor = inotify::add_watch(&*inotify, &path, EVENTS)?;
+        inotify::add_watch(&*inotify, other, WatchFlags::ATTRIB | WatchFlags::MASK_ADD)?;
         let first = path.metadata()?;
         let queue = Arc::clone(&inotify);
         let thread = std::thread::Builder::new().name("file-watch".into()).spawn(move || {
-            if let Err(error) = follow(&queue, &path, first, report) {
+            if let Err(error) = follow(&queue, descriptor, &path, first, report) {
                 tracing::warn!(%error, path = %path.display(), "failed to watch a file");
             }
         })?;
@@ -50,32 +56,35 @@ impl FileWatch {
 
 fn follow(
     inotify: &OwnedFd,
+    descriptor: i32,
     path: &Path,
-    first: Metadata,
+    mut attributes: Metadata,
     report: impl Fn(&Metadata),
 ) -> io::Result<()> {
-    let inode = first.ino();
-    let mut unreported = Some(first);
+    let inode = attributes.ino();
     let mut buffer = [MaybeUninit::uninit(); BUFFER_BYTES];
     let mut events = inotify::Reader::new(inotify, &mut buffer);
     loop {
         // While an event is queued, the attributes may be those that a write has left.
-        let is_quiet = events.is_buffer_empty() && ioctl_fionread(inotify)? == 0;
-        if let Some(attributes) = unreported.take_if(|_| is_quiet) {
+        if events.is_buffer_empty() && ioctl_fionread(inotify)? == 0 {
             report(&attributes);
         }
-        match events.next().map(|event| event.events()) {
-            Ok(event) if event == ReadFlags::ATTRIB => {
-                // The same event comes when another file is renamed over this one.
-                unreported = path.metadata().ok().filter(|it| it.ino() == inode);
-            }
-            Ok(event) if event == ReadFlags::IGNORED => {
-                unreported.iter().for_each(report);
-                return Ok(());
-            }
-            Ok(_) => return Ok(()),
-            Err(Errno::INTR) => {}
-            Err(error) => return Err(error.into()),
+        let event = match events.next() {
+            Err(Errno::INTR) => continue,
+            event => event?,
+        };
+        let ends = ReadFlags::MODIFY | ReadFlags::DELETE_SELF | ReadFlags::QUEUE_OVERFLOW;
+        if event.events().intersects(ends) {
+            return Ok(());
+        }
+        attributes = match path.metadata() {
+            Ok(found) if found.ino() == inode => found,
+            // It was moved away, or another file was renamed over it.
+            _ => return Ok(()),
+        };
+        if event.wd() == descriptor && event.events().contains(ReadFlags::IGNORED) {
+            report(&attributes);
+            return Ok(());
         }
     }
 }

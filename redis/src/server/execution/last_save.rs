@@ -168,7 +168,8 @@ pub(super) fn adopt(services: &Services, dir: &Path) {
         return;
     }
     let own_dir = dir.to_owned();
-    match FileWatch::start(dir.join(FILE), move |file| record_ctime(&own_dir, file)) {
+    let marker = dir.join(marker::FILE_NAME);
+    match FileWatch::start(dir.join(FILE), &marker, move |file| record_ctime(&own_dir, file)) {
         Ok(watch) => *services.admin.saves.file_watch.lock() = Some(watch),
         Err(error) => tracing::warn!(
             %error,
@@ -192,7 +193,7 @@ fn record(dir: &Path) -> bool {
     has_file
 }
 
-/// Accepts a change of the file's attributes.
+/// Accepts a change of the attributes of the file or of the marker.
 fn record_ctime(dir: &Path, file: &Metadata) {
     let Ok(marker) = dir.join(marker::FILE_NAME).metadata() else { return };
     let ctime = Some(Time { file: ctime(file), marker: ctime(&marker) });

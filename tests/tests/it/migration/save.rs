@@ -339,6 +339,17 @@ fn a_file_that_is_put_back_before_the_server_ends_stops_the_start() {
 }
 
 #[test]
+fn a_change_of_the_marker_while_the_server_runs_does_not_hide_a_file_that_is_put_back() {
+    let mut server = Server::neokv(&[]).unwrap();
+    run_all(&mut server.connect().unwrap(), &["SET a 1", "SAVE", "FLUSHALL"]);
+    shell(&server, &format!("cp -p dump.rdb ../copy.rdb; chmod 640 {}", marker::FILE_NAME));
+    server.terminate().unwrap();
+    shell(&server, "cp -p ../copy.rdb dump.rdb");
+    let refused = server.restart().unwrap_err().to_string();
+    assert!(refused.contains("load it with neoctl import"), "{refused}");
+}
+
+#[test]
 fn a_save_does_not_overwrite_a_file_that_is_put_back() {
     let redis = redis_with(&[], &[&["SET a 1"]]);
     let mut server = Server::neokv(&[]).unwrap();
@@ -395,6 +406,8 @@ fn the_servers_own_file_does_not_stop_the_start() {
         // This start raises the format level.
         ("true", "true"),
         ("chmod 640 dump.rdb; ln dump.rdb ../link; rm ../link", "true"),
+        ("ln dump.rdb ../link; mv ../link ../final; rm ../final", "true"),
+        ("touch -a dump.rdb", "true"),
         ("true", "chmod -R u+r ."),
         ("true", "cd ..; cp -r data copy; rm -r data; mv copy data"),
         ("true", "cd ..; cp -a data copy; rm -r data; mv copy data"),
