@@ -85,7 +85,7 @@ codes! {
          an id as confirmation; pass --yes in scripts. --dry-run prints the plan and needs \
          neither flag.";
     RDB = "NEO-U-0005", NotUnderstood, "The RDB data is corrupt or not supported",
-        "import reads RDB data and append-only files of Redis up to 8.8 and of Valkey; \
+        "import reads RDB data and append-only files of Redis up to 8.10 and of Valkey; \
          docs/migrate.md lists the data that NeoKV cannot store. A regular file is checked before \
          anything is written. From a pipe or a server, keys before the error may have been \
          imported.";

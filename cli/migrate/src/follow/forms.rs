@@ -4,6 +4,10 @@
 //! held and can be dropped.
 
 use bytes::Bytes;
+use neokv_rdb::{Difference, Dump, DumpBuilder};
+
+/// The longest string that Redis takes by default.
+const MAX_ELEMENT_BYTES: usize = 512 << 20;
 
 /// A command of the source, as the target takes it.
 pub(super) struct Form {
@@ -15,8 +19,9 @@ pub(super) struct Form {
 
 /// Translates a command. One that is unknown or malformed stays as it is.
 pub(super) fn translate(mut words: Vec<Bytes>) -> Form {
-    const NAMES: [&str; 12] = [
+    const NAMES: [&str; 13] = [
         "SET",
+        "RESTORE",
         "XADD",
         "XTRIM",
         "HSETEX",
@@ -32,6 +37,14 @@ pub(super) fn translate(mut words: Vec<Bytes>) -> Form {
     let lacking = match one_of(words.first(), &NAMES) {
         Some("SET") => {
             drop_comparison(&mut words);
+            None
+        }
+        Some("RESTORE") => {
+            if let Some(payload) = words.get_mut(3).filter(|it| Dump::is_of_redis_8_10(it))
+                && let Some(older) = in_older_version(payload)
+            {
+                *payload = older.into();
+            }
             None
         }
         Some("XADD" | "XTRIM") => drop_stream_options(&mut words),
@@ -90,6 +103,18 @@ fn drop_comparison(words: &mut Vec<Bytes>) {
     if let Some(at) = find(words, 3, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"]) {
         remove(words, at, 2);
     }
+}
+
+/// RESTORE. The same value in a payload that a target below format level 10 takes too. `None` if
+/// no target takes all of it.
+fn in_older_version(payload: &[u8]) -> Option<Vec<u8>> {
+    let dump = Dump::open(payload, MAX_ELEMENT_BYTES).ok()?;
+    let mut older = DumpBuilder::of(dump.value_type());
+    let read = dump.elements_with_expiry(|element, ms| older.push_with_expiry(element, ms));
+    if read.ok()?.iter().any(|it| matches!(it, Difference::LeftOut(_))) {
+        return None;
+    }
+    older.finish().ok()
 }
 
 /// XADD and XTRIM. A source makes a trim with `~` exact, but leaves its LIMIT for replicas to

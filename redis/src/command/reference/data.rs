@@ -19,7 +19,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "restore",
-        "Accepts RDB versions up to 15 and Valkey's 80, but no \
+        "Accepts RDB versions up to 14, 15 from format level 10 on, and Valkey's 80, but no \
          [unsupported data](migrate.md#unsupported-and-converted-data). \
          There is no `rdb-version-check`. \
          `IDLETIME` and `FREQ` have no effect. `APPEND offset` adds the payload to an existing \

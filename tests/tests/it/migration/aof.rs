@@ -251,7 +251,8 @@ fn the_payloads_of_redis_8_10_are_replayed() {
         \x0f\x00\x23\x90\x06\x9a\x2b\xa3\x7f\x51";
     let hash = b"\x1d\x00\x0f\x0f\0\0\0\x02\x00\x07\x01\x84name\x05\xff\
         \x10\x10\0\0\0\x03\x00\x00\x01\x05\x01\x83ada\x04\xff\x0f\x00\0\0\0\0\0\0\0\0";
-    let server = Server::neokv(&[]).unwrap();
+    // RESTORE itself takes such a payload only from the next level on.
+    let server = Server::neokv(&["--format-level=9"]).unwrap();
     let cases: [(&[&[u8]], &str, &str); 2] = [
         (&[b"FUNCTION", b"RESTORE", libraries], "FCALL f 0", "1"),
         (&[b"RESTORE", b"h", b"0", hash, b"REPLACE"], "HMGET h name 7", r#"["ada" "5"]"#),
