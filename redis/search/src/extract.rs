@@ -24,6 +24,9 @@ use crate::words::parse_double;
 /// The limit on the indexed values of one document together.
 pub(crate) const MAX_DOCUMENT_BYTES: usize = 16 << 20;
 
+/// The limit on the JSON whose vectors are checked. A thousand fields may have the same path.
+const MAX_CHECKED_BYTES: usize = 4 * MAX_DOCUMENT_BYTES;
+
 /// The limit on its different words, stems, tags and numbers.
 pub(crate) const MAX_ENTRIES: usize = 500_000;
 
@@ -122,6 +125,9 @@ impl Definition {
             found.add_presence(field, document);
             total_bytes = total_bytes.saturating_add(bytes);
             if total_bytes > MAX_DOCUMENT_BYTES {
+                if self.on == KeyType::Hash || total_bytes <= MAX_CHECKED_BYTES {
+                    self.check_vectors(field, document).map_err(|error| in_field(field, error))?;
+                }
                 if !field.has(Flag::NoIndex) {
                     found.add(oversized_entry(field.number));
                 }
@@ -129,10 +135,8 @@ impl Definition {
                 values.extend(can_sort.then_some((field.number, SortValue::TooLong)));
                 continue;
             }
-            let first = found.add_field(self, field, document).map_err(|error| match error {
-                Error::Invalid(why) => Error::Invalid(format!("{}: {why}", shown(&field.name))),
-                other => other,
-            })?;
+            let first =
+                found.add_field(self, field, document).map_err(|error| in_field(field, error))?;
             sorted_by.extend(first.map(|first| (field, first)));
         }
         values.extend(sorted_by.iter().filter_map(|(field, first)| {
@@ -152,6 +156,13 @@ impl Definition {
         }
         found.summary = Summary { key, values }.encode();
         Ok(found)
+    }
+
+    /// Fails if a field has a vector that does not suit it. Every vector search of an oversized
+    /// field would read that one.
+    fn check_vectors(&self, field: &Field, document: &Document) -> Result<()> {
+        let Type::Vector(space) = &field.kind else { return Ok(()) };
+        self.vectors(field, space, document).try_for_each(|vector| vector.map(drop))
     }
 
     /// The value of SCORE_FIELD if that is a finite number, and when it expires.
@@ -199,6 +210,14 @@ impl Definition {
     /// The words of a text that are indexed.
     pub(crate) fn words(&self, text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
         text::words(text).filter(|word| !self.is_stop_word(word))
+    }
+}
+
+/// Names the field whose value is invalid.
+fn in_field(field: &Field, error: Error) -> Error {
+    match error {
+        Error::Invalid(why) => Error::Invalid(format!("{}: {why}", shown(&field.name))),
+        other => other,
     }
 }
 

@@ -252,7 +252,8 @@ fn on_other_stores(cx: &mut SessionCx<'_>, question: Question) -> CommandResult 
     let of_down = peers.ask_each(question.into(), peers.down());
     cx.session.defer(async move {
         let (answers, _) = tokio::join!(of_up, tokio::time::timeout(DOWN_TIMEOUT, of_down));
-        match expected.saturating_sub(answers.len()) {
+        let confirmed = answers.iter().filter(|answer| answer.has_effect()).count();
+        match expected.saturating_sub(confirmed) {
             0 => Ok(Reply::Ok),
             missing => Err(CommandError::custom(format!(
                 "ERR outcome unknown: {missing} of the stores did not answer; the command has \

@@ -223,7 +223,7 @@ impl<'a> View<'a> {
     }
 
     /// The work that its reads count as.
-    pub(super) fn work(&self) -> Option<&'a Work> {
+    pub(crate) fn work(&self) -> Option<&'a Work> {
         self.work
     }
 

@@ -14,7 +14,7 @@ use roaring::RoaringBitmap;
 
 use super::Run;
 use crate::definition::{Field, Type};
-use crate::error::{Result, corrupt};
+use crate::error::{Error, Result, corrupt, shown};
 use crate::keys::{blocks_of, each_numbered, entry};
 use crate::memory::Measured;
 use crate::part::Hit;
@@ -236,7 +236,14 @@ impl Run<'_> {
     /// The distance of a key's nearest original vector, if it has any.
     pub(super) fn exact_distance(&self, target: &Target, key: &[u8]) -> Result<Option<f64>> {
         let (field, _) = self.vector_field(target)?;
-        self.distance_in(target, &self.document(key, Some(&[&field.path]))?)
+        let document = self.document(key, Some(&[&field.path]));
+        document.and_then(|it| self.distance_in(target, &it)).map_err(|error| match error {
+            // The indexer may not have read an oversized field.
+            Error::Invalid(why) if !self.oversized.is_empty() => {
+                Error::Invalid(format!("{why}, in the key {}", shown(key)))
+            }
+            other => other,
+        })
     }
 
     pub(super) fn distance_in(&self, target: &Target, document: &Document) -> Result<Option<f64>> {

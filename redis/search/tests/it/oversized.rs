@@ -90,3 +90,25 @@ fn a_filter_on_a_value_that_was_not_read_has_no_verdict() {
     assert_eq!(store.keys("@g:{book}", ""), REFUSAL);
     assert_eq!(store.keys("@g:{note}", ""), "");
 }
+
+#[test]
+fn the_last_of_4097_embeddings_finds_its_document() {
+    let vector = "VECTOR FLAT 6 TYPE INT8 DIM 768 DISTANCE_METRIC L2";
+    let mut store = Store::new(&format!("ON JSON SCHEMA $.v[*] AS v {vector}"));
+    let of = |element: &str| format!("[{}]", [element; 768].join(","));
+    let far = format!("{}\n", of("1")).repeat(4096);
+    store.set("large", &[("$.v[*]", &(far + &of("48")))]);
+    store.set("near", &[("$.v[*]", &of("47"))]);
+    let options = format!("RETURN 1 d SORTBY d DIALECT 2 PARAMS 2 q {}", "0".repeat(768));
+    assert_eq!(store.search("*=>[KNN 2 @v $q AS d]", &options), "[2 large [d=0] near [d=768]]");
+}
+
+#[test]
+fn a_large_value_that_is_no_vector_fails_no_search() {
+    let mut store = Store::new("SCHEMA v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2");
+    store.set("large", &[("v", &"x".repeat(17 << 20))]);
+    store.set("near", &[("v", "01")]);
+    let found = store.search("*=>[KNN 2 @v $q AS d]", "RETURN 1 d DIALECT 2 PARAMS 2 q 00");
+    assert_eq!(found, "[1 near [d=1]]");
+    assert_eq!(store.index.failures(), 1);
+}

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use neokv_encoding::DecodeError;
 use neokv_encoding::bloom::{Block, BlockId, FILTER_ROW, Filter, Item};
-use neokv_encoding::level::WORK_LIMIT;
 use neokv_encoding::metadata::KeyType;
 
 use super::block_cache::BlockCache;
@@ -32,7 +31,7 @@ pub(super) struct OpenFilter {
     /// Whether `filter` differs from its row.
     is_changed: bool,
     cache: BlockCache,
-    /// The blocks that were asked for, in an entry below [`WORK_LIMIT`].
+    /// The blocks that were asked for.
     reads: usize,
 }
 
@@ -66,8 +65,8 @@ impl OpenFilter {
         &self.filter
     }
 
-    /// Prepares for this many items, of which at most `new_items` are added. If they are too many,
-    /// it fails before any of the work is done.
+    /// Prepares for this many items, of which at most `new_items` are added. If they may be too
+    /// many, and other writes wait, it fails before any of the work is done.
     pub(super) fn expect_items(
         &mut self,
         view: &View<'_>,
@@ -75,7 +74,7 @@ impl OpenFilter {
         new_items: usize,
     ) -> Result<(), CommandError> {
         let reads = items.saturating_mul(self.filter.sub_filters_after(new_items as u64));
-        if reads > MAX_READS && view.level() >= WORK_LIMIT {
+        if reads > MAX_READS && view.work().is_some() {
             return Err(too_many_reads());
         }
         self.cache = BlockCache::for_reads(reads);
@@ -125,11 +124,9 @@ impl OpenFilter {
         id: BlockId,
         read: impl FnOnce(Option<&Block>) -> T,
     ) -> Result<T, CommandError> {
-        if view.level() < WORK_LIMIT {
-            self.reads += 1;
-            if self.reads > MAX_READS {
-                return Err(too_many_reads());
-            }
+        self.reads += 1;
+        if self.reads > MAX_READS {
+            return Err(too_many_reads());
         }
         if let Some(block) = self.cache.get(id) {
             view.charge_element(0)?;

@@ -50,7 +50,15 @@ fn zbuildindex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let limits = u16::try_from(number(2)?).ok().zip(u16::try_from(number(3)?).ok());
     let shape = limits.and_then(|(max_run, max_entries)| Shape::new(max_run, max_entries));
     let (shape, rows) = (shape.ok_or(CommandError::OutOfRange)?, number(4)?.min(MAX_STEP_ROWS));
-    Ok(Reply::Integer(tx.build_ranks(args::get(args, 1)?, shape, rows)?.into()))
+    Ok(Reply::Integer(build(tx, args::get(args, 1)?, shape, rows)?.into()))
+}
+
+/// Takes one step of a build. Its rows are bounded, and do not count as work.
+fn build(tx: &mut Tx<'_>, key: &Bytes, shape: Shape, rows: u64) -> Result<bool, CommandError> {
+    let work = tx.work.take();
+    let has_more = tx.build_ranks(key, shape, rows);
+    tx.work = work;
+    has_more
 }
 
 /// How far a write has scanned for a rank.
@@ -58,9 +66,10 @@ fn zbuildindex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 pub(crate) struct Scanned(AtomicU64);
 
 impl Scanned {
-    /// The view through which the write finds ranks.
+    /// The view through which the write finds ranks. Its scans do not count as work: a write that
+    /// is refused would build no index, and so every retry would scan as far.
     pub(crate) fn view<'a>(&'a self, tx: &'a Tx<'_>) -> View<'a> {
-        tx.view().reporting(&self.0)
+        tx.view().charging(None).reporting(&self.0)
     }
 
     /// If the scan was long, extends the index of the set under `key` by about as many rows. The
@@ -68,7 +77,7 @@ impl Scanned {
     pub(super) fn build(self, tx: &mut Tx<'_>, key: &Bytes) -> Result<(), CommandError> {
         let rows = self.0.into_inner();
         if rows > 0 && tx.level() >= RANK_INDEX {
-            tx.build_ranks(key, Shape::DEFAULT, rows.clamp(STEP_ROWS, MAX_STEP_ROWS))?;
+            build(tx, key, Shape::DEFAULT, rows.clamp(STEP_ROWS, MAX_STEP_ROWS))?;
         }
         Ok(())
     }
@@ -76,7 +85,7 @@ impl Scanned {
     /// The same after a random draw. The next draw may be of any rank, so the step is a full one.
     pub(crate) fn build_for_draws(self, tx: &mut Tx<'_>, key: &Bytes) -> Result<(), CommandError> {
         if self.0.into_inner() > 0 && tx.level() >= UNIFORM_DRAWS {
-            tx.build_ranks(key, Shape::DEFAULT, MAX_DRAW_STEP_ROWS)?;
+            build(tx, key, Shape::DEFAULT, MAX_DRAW_STEP_ROWS)?;
         }
         Ok(())
     }

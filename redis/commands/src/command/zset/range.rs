@@ -58,7 +58,9 @@ pub fn zrevrangebylex(view: &View<'_>, args: &Args) -> CommandResult {
 pub fn zrangestore(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let mut options = RangeOptions { is_stored: true, ..RangeOptions::new(None, None) };
     let scanned = Scanned::default();
-    let selected = select(&scanned.view(tx), args::rest(args, 2), &mut options)?;
+    // It may scan any range, which no index would make shorter the next time.
+    let view = scanned.view(tx).charging(tx.work);
+    let selected = select(&view, args::rest(args, 2), &mut options)?;
     scanned.build(tx, args::get(args, 2)?)?;
     Ok(Reply::count(rows::store(tx, args::get(args, 1)?, selected)?))
 }

@@ -103,6 +103,20 @@ fn items_that_would_grow_a_filter_too_far_are_refused_before_any_is_read() {
     // With room for only a few blocks, the work would end in another error.
     let bounds = Bounds { entry_bytes: u64::MAX, command_bytes: 4096 };
     let cx = bench.evaluation();
-    let error = Draft::new(&cx, bounds, &bench.cursors).run(&add).unwrap_err();
+    let mut draft = Draft::new(&cx, bounds, &bench.cursors);
+    draft.limit_work();
+    let error = draft.run(&add).unwrap_err();
     assert!(error.to_string().ends_with("send fewer items at once"), "{error}");
+}
+
+#[test]
+fn the_scan_for_a_rank_is_no_work() {
+    let mut bench = Bench::new();
+    let members = String::from_iter((0..20_000).map(|it| format!(" {it}")));
+    assert_eq!(bench.run(&format!("SADD set{members}")), "20000");
+    // The scans and builds of 30 sets without an index would end the entry.
+    let copies = (0..30).map(|it| format!("copy{it}"));
+    copies.clone().for_each(|copy| assert_eq!(bench.run(&format!("COPY set {copy}")), "1"));
+    let pops = Vec::from_iter(copies.map(|copy| client(&format!("SPOP {copy}"))));
+    assert_eq!(bench.apply(pops).unwrap().len(), 30);
 }
