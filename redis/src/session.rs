@@ -42,6 +42,11 @@ pub struct Session {
     pub protocol: Protocol,
     /// What the client may do; `None`: it must authenticate first.
     pub grant: Option<Grant>,
+    /// The namespace of its database and its watches. Unlike the grant, it outlasts a logout.
+    last_namespace: u32,
+    /// Its last login was a tenant's, or has failed. So it does not mean the default namespace, and
+    /// RESET must not lead there.
+    pub(crate) needs_login: bool,
     /// READONLY: reads may be answered by a replica.
     pub readonly: bool,
     /// ASKING: the next command may go to a slot that is being imported.
@@ -116,6 +121,8 @@ impl Session {
             name_memory: client.reservation(),
             client,
             protocol: Protocol::default(),
+            last_namespace: grant.as_ref().map_or(OPEN_NAMESPACE, |grant| grant.namespace),
+            needs_login: false,
             grant,
             readonly: false,
             asking: false,
@@ -212,17 +219,27 @@ impl Session {
     /// Gives the client another grant. Database, watches and subscriptions do not carry over into
     /// another namespace.
     pub fn authenticate(&mut self, grant: Grant) {
-        if grant.namespace != self.namespace() {
+        if grant.namespace != self.last_namespace {
             self.unwatch();
             self.select(0);
         }
         self.subscriber.take_if(|subscriber| subscriber.namespace() != grant.namespace);
         self.count_for(grant.namespace);
+        self.needs_login = grant.namespace != OPEN_NAMESPACE;
         self.grant = Some(grant);
+    }
+
+    /// Takes the grant away until a login succeeds.
+    pub(crate) fn log_out(&mut self) {
+        self.grant = None;
+        self.needs_login = true;
+        // A client that only listens would get no NOAUTH, so the review closes its connection.
+        self.client.login.request_review();
     }
 
     /// Counts the connection and its memory for this namespace from now on.
     fn count_for(&mut self, namespace: u32) {
+        self.last_namespace = namespace;
         self.client.set_tenant(namespace);
         self.watch_memory.transfer(namespace);
         self.name_memory.transfer(namespace);

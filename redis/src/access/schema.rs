@@ -230,6 +230,12 @@ impl Schema {
         self.refuses_unknown_secrets.store(true, Ordering::Release);
     }
 
+    /// Whether a secret that matches nothing may be, or have been, a tenant's token. A store of a
+    /// cluster cannot rule that out: it does not know the namespaces that were removed.
+    pub(crate) fn may_have_tenants(&self) -> bool {
+        self.refuses_unknown_secrets.load(Ordering::Acquire) || self.known.load().has_tokens()
+    }
+
     /// Replaces the namespaces by these, which are all that there are. A quota that has not changed
     /// keeps what was taken out of it.
     pub fn learn(&self, namespaces: impl IntoIterator<Item = Namespace>) {

@@ -2,8 +2,9 @@
 //! like.
 //!
 //! They read and change the [`Session`](crate::session::Session), never the keyspace, and answer
-//! without leaving the connection's task. Two differ from Redis on purpose:
+//! without leaving the connection's task. Some differ from Redis on purpose:
 //!
+//! * Where there may be tenants, a [`refused`] login logs the client out.
 //! * A refused SELECT holds the commands behind it off.
 //! * READONLY, READWRITE and ASKING are accepted also without `--cluster-mode`, because clients
 //!   that found CLUSTER working send them on their own.
@@ -14,6 +15,7 @@ pub mod client;
 mod filter;
 pub(crate) mod others;
 pub(crate) mod protected;
+pub(crate) mod refused;
 pub(crate) mod tracking;
 
 use std::time::Duration;
@@ -236,8 +238,8 @@ fn auth(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     Ok(Reply::Ok)
 }
 
-/// Checks user and password, or a token: it decides the namespace of the client's keys. A client
-/// that is refused stays what it was.
+/// Checks user and password, or a token: it decides the namespace of the client's keys. The
+/// connection decides what becomes of a client that is [`refused`].
 fn authenticate(
     cx: &mut SessionCx<'_>,
     command: &str,
@@ -285,6 +287,7 @@ fn quit(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
 
 fn reset(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     let grant = protected::initial_grant(cx.host, &cx.session.client);
+    let grant = grant.filter(|_| !cx.session.needs_login);
     cx.session.reset(grant);
     Ok(Reply::simple("RESET"))
 }

@@ -11,6 +11,7 @@ mod fields;
 mod groups;
 mod keyspace;
 mod locks;
+mod logins;
 mod maxmemory;
 mod nested;
 mod newer;
@@ -78,10 +79,10 @@ async fn a_token_decides_which_keys_a_client_sees() {
         run(&mut default, &["GET key:0", "DBSIZE", "SET key:0 d"]).await,
         ["nil", "0", "OK"]
     );
-    // The namespace changes in the middle of a pipeline. A wrong token changes nothing.
+    // The namespace changes in the middle of a pipeline. A wrong token leads nowhere.
     let lines =
         ["SET key:0 t", "AUTH any red", "GET key:0", "SET key:0 b", "AUTH green", "GET key:0"];
-    assert_eq!(run(&mut shop, &lines).await, ["OK", "OK", "nil", "OK", WRONG, "b"]);
+    assert_eq!(run(&mut shop, &lines).await, ["OK", "OK", "nil", "OK", WRONG, NOAUTH]);
     assert_eq!(run(&mut shop, &["HELLO 2 AUTH any blue", "GET key:0"]).await[1], "t");
     // The server is not the tenant's.
     let refused = run(&mut shop, &["CLIENT LIST", "CONFIG GET requirepass"]).await;
@@ -90,7 +91,7 @@ async fn a_token_decides_which_keys_a_client_sees() {
     assert!(info[0].contains("db0:keys=3,"), "{info:?}");
     assert_eq!(run(&mut shop, &["FLUSHALL", "DBSIZE"]).await, ["OK", "0"]);
     assert_eq!(run(&mut default, &["GET key:0", "DBSIZE"]).await, ["d", "1"]);
-    assert_eq!(run(&mut shop, &["RESET", "GET key:0"]).await, ["RESET", "d"]);
+    assert_eq!(run(&mut shop, &["RESET", "GET key:0"]).await, ["RESET", NOAUTH]);
     drop((default, shop));
     node.stop().await;
 }

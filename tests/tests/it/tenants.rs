@@ -54,6 +54,26 @@ fn a_token_for_the_default_namespace_ends_anonymous_access() {
     assert_eq!(cluster.call("GET k"), "\"v\"");
 }
 
+/// `redis-cli` reports the failed login, and sends its command all the same.
+#[test]
+fn an_old_token_does_not_flush_the_default_namespace() {
+    let cluster = Scenario::start(1, &PROXY);
+    assert_eq!(cluster.call("SET k v"), "OK");
+    let flush_with_old_token = || {
+        let url = format!("redis://{}", cluster.address(0).unwrap());
+        let words = ["-u", &url, "-a", "blue", "FLUSHALL"];
+        let output = std::process::Command::new("redis-cli").args(words).output().unwrap();
+        assert_eq!(cluster.call("GET k"), "\"v\"", "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stdout).contains("NOAUTH"), "{output:?}");
+    };
+    cluster.put_namespace(7, "shop", "blue").unwrap();
+    set_token(&cluster, 7, "shop", "red");
+    flush_with_old_token();
+    // Now the stores know of no tenant at all.
+    cluster.neoctl("namespace remove 7").unwrap();
+    flush_with_old_token();
+}
+
 #[test]
 fn a_restore_keeps_the_token_of_the_default_namespace() {
     let folder = tempfile::tempdir().unwrap();

@@ -81,6 +81,11 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "A master lists no replicas. A store that only follows is a replica. On a proxy, `ROLE` \
          [names the leader](clients.md#sentinel), and so does `INFO` with `--sentinel-port`.",
     ),
+    (
+        "auth hello reset",
+        "In a cluster, a failed login [logs the connection out](tenants.md#namespaces). `RESET` \
+         does not lead from there, or from a tenant's namespace, into the default one.",
+    ),
     ("importmode", "Only in NeoKV, for [`neoctl import`](migrate.md#without-downtime)."),
     ("timestamp", "Only in NeoKV: see [Timestamps](clients.md#timestamps)."),
     ("sentinel", "Every store answers it, for [discovery only](clients.md#sentinel)."),

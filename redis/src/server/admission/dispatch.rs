@@ -18,7 +18,7 @@ use neokv_resp::Protocol;
 use crate::access::schema::LOADING;
 use crate::catalog;
 use crate::command::acl::check::{NOT_FOR_TENANTS, authorize, is_available};
-use crate::command::connection::protected;
+use crate::command::connection::{protected, refused};
 use crate::command::declare::{CommandGroup, Flag, NotFound, Role};
 use crate::command::{Args, Command, Handler, args, nested, sentinel, table};
 use crate::error::{CommandError, shown};
@@ -178,6 +178,10 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
         && !matches!(command.handler, Handler::Session(_))
     {
         return Err(refuse(NO_DATABASE.to_owned()));
+    }
+    // Before it reaches the queue, so that it ends like every other login that is refused.
+    if session.queue.is_some() && refused::is_login(args) {
+        return Err(refuse(nested::not_in_transaction(command.name)));
     }
     // Last, because what is refused here is not taken out of the quota.
     if let Some(quota) = session.quota() {

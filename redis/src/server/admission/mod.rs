@@ -18,6 +18,7 @@ use self::dispatch::{Call, Refusal, ServerState};
 pub(crate) use self::grant::{is_outdated, is_revoked, readmit, relieve, renew_grant, review};
 // Scripts run below the server, so these checks are declared beside the commands.
 use crate::command::Args;
+use crate::command::connection::refused;
 pub(crate) use crate::command::nested;
 use crate::server::Context;
 use crate::server::connection::link::Link;
@@ -45,6 +46,8 @@ pub(crate) fn refuse(link: &mut Link, session: &mut Session, args: &Args, refusa
     if let Refusal::Error { position: Some(position), .. } = refusal {
         link.context.stats.count_rejected(*position);
     }
+    refused::log_out_if_login(&*link.context, session, args);
+    link.set_authenticated(session.is_authenticated());
     let mut responder = Responder { link, session, words: Words::Args(args) };
     responder.send(|output, _| refusal.write(args, output.buffer()));
     quota::spare_reply(link);

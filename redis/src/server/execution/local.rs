@@ -9,6 +9,7 @@ use super::replicated;
 use super::save;
 use super::swap;
 use crate::catalog::indexes::Job;
+use crate::command::connection::refused;
 use crate::command::declare::{CommandGroup, Role, SessionCx};
 use crate::command::replication::WaitRequest;
 use crate::command::{Args, CommandResult, Handler, script, table};
@@ -37,6 +38,9 @@ pub(crate) async fn run_session(
     quota::charge_replies(link, session);
     let subscribed_in = session.subscriber.as_ref().map(|it| it.namespace());
     let outcome = session_outcome(link, session, written, (call, args), true).await?;
+    if outcome.is_err() {
+        refused::log_out_if_login(&*link.context, session, args);
+    }
     if let Some(namespace) = subscribed_in.filter(|_| session.subscriber.is_none()) {
         // RESET or AUTH has ended the subscriptions, so the other stores must stop counting them.
         let peers = &link.context.services.peers;

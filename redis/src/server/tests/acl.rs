@@ -131,6 +131,7 @@ async fn a_tenant_sees_and_changes_only_its_own_users() {
         ("AUTH ada@x@shop s", WRONG),
         ("AUTH default@shop any", WRONG),
         ("AUTH bob@shop any", WRONG),
+        ("AUTH ada@shop s", "OK"),
     ])
     .await;
     login(port, "bob@shop r").await.check(&[("GET k", "root")]).await;
@@ -337,12 +338,15 @@ async fn a_store_with_a_stale_catalog_refuses_users_and_tokens() {
     kept.insert(1, USERS, "ada", "5\non\nnopass\n~*\n+@all");
     context.open_catalog(Shared, Some(kept));
     subscriber.until_closed().await;
-    default.check(&[("GET k", "TRYAGAIN…"), ("AUTH ada@shop any", "TRYAGAIN…")]).await;
+    default.check(&[("GET k", "TRYAGAIN…")]).await;
+    let mut refused = cluster.client(2).await;
+    refused.check(&[("AUTH ada@shop any", "TRYAGAIN…")]).await;
     let mut tenant = login(port, "blue").await;
     tenant.check(&[("SET k v", "TRYAGAIN…"), ("ACL SETUSER eve", "TRYAGAIN…")]).await;
     tenant.check(&[("PUBLISH c m", "TRYAGAIN…"), ("PING", "PONG")]).await;
     context.schema.catalog().confirm(tokio::time::Instant::now() + catalog::LEASE * 10);
     tenant.check(&[("GET k", "nil")]).await;
-    default.check(&[("GET k", "nil"), ("AUTH ada@shop any", "OK")]).await;
+    default.check(&[("GET k", "nil")]).await;
+    refused.check(&[("GET k", NOAUTH), ("AUTH ada@shop any", "OK")]).await;
     cluster.stop().await;
 }
