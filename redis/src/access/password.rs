@@ -1,6 +1,9 @@
 //! The password that clients give with AUTH and HELLO.
 
+use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq};
+
+use super::acl::PasswordHash;
 
 /// A password, compared in a time that tells nothing about it: neither where two differ nor how
 /// long it is.
@@ -19,6 +22,11 @@ impl Password {
         let mut password = Password::new(line)?;
         password.0.extend(Password::new(line.trim()).into_iter().flat_map(|trimmed| trimmed.0));
         Some(password)
+    }
+
+    /// The hash of each spelling, as an ACL user would have it.
+    pub(crate) fn hashes(&self) -> Vec<PasswordHash> {
+        self.0.iter().map(|spelling| Sha256::digest(spelling).into()).collect()
     }
 
     /// Whether `attempt` is the password.

@@ -1,8 +1,10 @@
 //! ACL: managing the users of the client's namespace.
 //!
-//! [`check`] applies their rules, and [`file`](mod@file) reads the ACL file of Redis.
+//! [`check`] applies their rules, [`external`] guards the passwords that no rule can remove, and
+//! [`file`](mod@file) reads the ACL file of Redis.
 
 pub(crate) mod check;
+pub(crate) mod external;
 pub mod file;
 
 use std::sync::Arc;
@@ -14,7 +16,7 @@ use tokio_rustls::rustls::crypto::ring::default_provider;
 
 use super::container::subcommand_help;
 use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args, catalog};
+use super::{Args, Command, CommandResult, args, audit, catalog};
 use crate::access::acl::{self, AT, CATEGORIES, DEFAULT, DEFAULT_ID, RuleError, Selector, User};
 use crate::access::schema::OPEN_NAMESPACE;
 use crate::error::{CommandError, shown};
@@ -149,10 +151,12 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         DEFAULT => User::unchanged_default(is_protected),
         _ => User::new(&name, identity::random().max(DEFAULT_ID + 1)),
     };
-    catalog::change(cx, move |catalog| {
+    let checked =
+        (name == DEFAULT).then(|| external::check_rules(cx.host, namespace, rules.clone()));
+    let changed = catalog::audited(cx.host, audit::actor(cx.session), move |catalog| {
         let known = catalog.get(namespace, USERS, &name).map(|record| User::decode(&name, record));
         let user = known.unwrap_or_else(|| new.clone()).with(&rules, commands)?;
-        // `nopass` does not lift `--requirepass` or a token.
+        // A record may have had `nopass` before there was `--requirepass` or a token.
         if user == User::unchanged_default(is_protected) || user == User::unchanged_default(false) {
             catalog.remove(namespace, USERS, &name);
         } else if name == DEFAULT && namespace != OPEN_NAMESPACE {
@@ -161,6 +165,12 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
             catalog.insert(namespace, USERS, &name, user.encode());
         }
         Ok(Reply::Ok)
+    });
+    cx.session.defer(async move {
+        if let Some(checked) = checked {
+            checked.await?;
+        }
+        Ok(changed.await?)
     })
 }
 

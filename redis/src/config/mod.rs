@@ -52,4 +52,5 @@ pub use parameters::{PARAMETERS, Parameter, ParameterStore, ParameterValues};
 pub use print::print;
 pub use program::Program;
 pub use source::Source;
+pub(crate) use value::HIDDEN;
 pub use value::{Choice, OptionKind, OptionValue, Unit, format_bytes, parse_bytes};

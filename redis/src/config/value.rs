@@ -29,6 +29,9 @@ use std::time::Duration;
 
 use neokv_options::{expand_home, parse_bool, parse_duration, parse_size};
 
+/// What is shown in place of a secret.
+pub(crate) const HIDDEN: &str = "(hidden)";
+
 /// One allowed word of a [`OptionKind::Word`] option and what it means.
 pub type Choice = (&'static str, &'static str);
 
@@ -277,7 +280,7 @@ impl OptionKind {
             OptionValue::Time(time) => format_time(*time),
             OptionValue::Word(word) => (*word).to_owned(),
             OptionValue::Secret(text) if text.is_empty() => String::new(),
-            OptionValue::Secret(_) => "(hidden)".to_owned(),
+            OptionValue::Secret(_) => HIDDEN.to_owned(),
             OptionValue::Text(text) => text.clone(),
             OptionValue::Path(path) => path.display().to_string(),
             OptionValue::Addresses(addresses) => join(addresses, ","),

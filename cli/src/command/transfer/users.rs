@@ -46,9 +46,10 @@ pub(super) fn run(
     };
     let Destination { stores, header, .. } = Destination::find(args, Some(token), environment)?;
     let (address, mut connection) = stores.connect_to_any()?;
+    let existing = existing(&connection.call(&["ACL", "LIST"])?);
     if !options.replace {
-        let listed = connection.call(&["ACL", "LIST"])?;
-        let conflicts = conflicts(&listed, &users).map_err(|why| refused(&address, why))?;
+        let conflicts = existing.clone().and_then(|existing| conflicts(existing, &users));
+        let conflicts = conflicts.map_err(|why| refused(&address, why))?;
         if !conflicts.is_empty() && !options.keep_existing {
             let why = format!("it has other rules or passwords for {conflicts:?}");
             return Err(refused(&address, why));
@@ -58,7 +59,12 @@ pub(super) fn run(
             environment.note(&format!("kept the target's user {name:?}"));
         }
     }
+    let existing = existing.unwrap_or_default();
     for (done, user) in users.iter().enumerate() {
+        // The command begins with `reset`, which a `default` with --requirepass or a token refuses.
+        if existing.get(&user.name) == Some(&user.command) {
+            continue;
+        }
         if let Value::Error(why) = connection.call(&user.command)? {
             return Err(CliError::Transfer {
                 code: &Code::REDIS,
@@ -72,8 +78,11 @@ pub(super) fn run(
     print(&answer(&users), Some(&header), &args.output, environment)
 }
 
-/// The names of those `users` that a reply to ACL LIST has with other rules.
-fn conflicts(listed: &Value, users: &[FileUser]) -> Result<Vec<String>, String> {
+/// By the name of each user, the command that would create it.
+type Existing = BTreeMap<String, Vec<Vec<u8>>>;
+
+/// The users in a reply to ACL LIST.
+fn existing(listed: &Value) -> Result<Existing, String> {
     let Value::Array(lines) = listed else {
         return Err(format!("ACL LIST answered {}", in_words(listed)));
     };
@@ -82,6 +91,11 @@ fn conflicts(listed: &Value, users: &[FileUser]) -> Result<Vec<String>, String> 
         let Value::Bulk(line) = line else { continue };
         existing.extend(file::parse(line)?.into_iter().map(|user| (user.name, user.command)));
     }
+    Ok(existing)
+}
+
+/// The names of those `users` that exist with other rules.
+fn conflicts(mut existing: Existing, users: &[FileUser]) -> Result<Vec<String>, String> {
     // Every server begins with this user, so nobody has chosen its rules.
     for initial in file::parse(b"user default on nopass ~* &* +@all")? {
         existing.retain(|_, command| *command != initial.command);

@@ -26,5 +26,5 @@ pub(crate) use self::log::{Attempt, DenialLog, Place, Reason};
 pub(crate) use self::permissions::Permissions;
 pub(crate) use self::rule::{RuleError, is_foreign, join_selectors};
 pub(crate) use self::selector::{Denial, Selector, Visibility};
-pub(crate) use self::user::{DEFAULT, DEFAULT_ID, User};
+pub(crate) use self::user::{DEFAULT, DEFAULT_ID, PasswordHash, User};
 pub(crate) use self::users::{AT, Users};

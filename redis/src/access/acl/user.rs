@@ -25,7 +25,8 @@ const MAX_BYTES: usize = 16 << 10;
 
 const MAX_NAME_BYTES: usize = 128;
 
-type PasswordHash = [u8; 32];
+/// The SHA-256 sum of a password.
+pub(crate) type PasswordHash = [u8; 32];
 
 /// A new one is disabled, has no password, and may do nothing.
 #[derive(Clone, Default, PartialEq)]
@@ -111,6 +112,22 @@ impl User {
         let at = self.passwords.iter().position(|known| *known == hash);
         self.passwords.remove(at.ok_or(Invalid::NoSuchPassword)?);
         Ok(())
+    }
+
+    /// Whether a user with this password would lack it after these rules.
+    pub(crate) fn would_lose(hash: PasswordHash, rules: &[Bytes]) -> bool {
+        let mut user = User::default();
+        user.add_password(hash);
+        for rule in rules {
+            // A rule may remove another password of the real user, which also reports bad rules.
+            let _ignored = user.apply(rule, None);
+        }
+        !user.passwords.contains(&hash)
+    }
+
+    /// The hashes of its passwords.
+    pub(crate) fn passwords(&self) -> &[PasswordHash] {
+        &self.passwords
     }
 
     /// Whether this is one of its passwords. Hashes are compared in constant time.

@@ -7,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 use neokv_encoding::catalog::{Catalog, USERS};
 
 use super::{Grant, Known, OPEN_NAMESPACE, Proof, Schema, TokenSum};
-use crate::access::acl::{AT, DEFAULT, User, Users};
+use crate::access::acl::{AT, DEFAULT, PasswordHash, User, Users};
+use crate::access::password::Password;
 
 /// The record of the user `default`, if it has one, once a stale catalog is fresh again.
 ///
@@ -63,6 +64,11 @@ impl Schema {
     /// False if users may have changed without this node knowing.
     pub(crate) fn are_users_fresh(&self) -> bool {
         self.catalog.is_fresh()
+    }
+
+    /// The hashes of the password of `--requirepass`; none without that option.
+    pub(crate) fn option_hashes(&self) -> Vec<PasswordHash> {
+        self.password.as_ref().map(Password::hashes).unwrap_or_default()
     }
 
     /// Whether `--requirepass` or a token guards a namespace.

@@ -24,13 +24,14 @@ use neokv_resp::Reply;
 use tracing::Level;
 
 use crate::catalog::Until;
+use crate::command::acl::external;
 use crate::command::catalog::audited_until;
 use crate::command::container::subcommand_help;
 use crate::command::declare::{SessionCx, commands, session};
 use crate::command::{Args, Command, CommandResult, args, audit};
 use crate::config::ParameterValues::{Fixed, FixedOr};
 use crate::config::{
-    ConfigOption, EventClasses, OptionValue, Parameter, ParameterStore, Setting, Settings,
+    ConfigOption, EventClasses, HIDDEN, OptionValue, Parameter, ParameterStore, Setting, Settings,
     buffer_limit_text, is_buffer_limit,
 };
 use crate::error::{CommandError, shown};
@@ -50,6 +51,8 @@ const BIND: &str = "bind";
 const LOG_LEVEL: &str = "loglevel";
 
 const PROTECTED_MODE: &str = "protected-mode";
+
+const PASSWORD: &str = "requirepass";
 
 /// Redis's names of the log levels that have another name here.
 const REDIS_LEVELS: [(&str, Level); 3] =
@@ -116,6 +119,7 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         return cx.session.defer(async move { opened.await.map(|()| Reply::Ok).map_err(wrong) });
     }
     let changes = Configuration::of(cx.host).changes(args::rest(args, 2))?;
+    check_only_password(cx.host, args::rest(args, 2))?;
     let (services, copy) = (cx.host.services(), cx.host.schema().catalog());
     let set_local = local_setter(cx, args::rest(args, 2));
     if changes.is_empty() {
@@ -161,6 +165,19 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
             Err(why) => Err(CommandError::custom(format!("ERR CONFIG SET failed - {why}"))),
         }
     })
+}
+
+/// In Redis, setting `requirepass` removes all other passwords of `default`. Here it cannot, so even
+/// the present value is refused while there are any.
+fn check_only_password(host: &dyn Host, pairs: &Args) -> Result<(), CommandError> {
+    let asked = args::pairs(pairs, 0).find(|(name, _)| args::is(name, PASSWORD));
+    let password = asked.map(|(_, value)| value).filter(|value| *value != HIDDEN);
+    if password.is_some_and(|it| external::has_other_password(host.schema(), it)) {
+        let why = "the user default has other passwords or a token, which would stay valid; remove \
+                   them with ACL SETUSER default <PASSWORD or neoctl namespace remove 0";
+        return Err(failed(PASSWORD.as_bytes(), why));
+    }
+    Ok(())
 }
 
 /// The last step of CONFIG SET, after all other changes have succeeded: those of this node alone.

@@ -7,6 +7,7 @@ use neokv_raftstore::Role;
 use prost::Message;
 
 use super::startup;
+use crate::command::acl::external;
 use crate::command::connection::others;
 use crate::peers::notice::Notice;
 use crate::peers::rpc::{
@@ -54,6 +55,7 @@ pub(super) async fn answer(context: &Context, question: Question) -> Option<Resp
             Response::RunningFunction(scripts.running_function(namespace).unwrap_or_default())
         }
         Question::StoredBytes(slots) => exchange::answer(context, &slots)?,
+        Question::PasswordHashes(_) => external::answer(&context.schema),
         Question::Leaders(_) => {
             let led = context.store.regions().into_iter().filter(|region| region.is_serving());
             // Role and term of one instant, so that a deposed leader never claims the next term.

@@ -1,6 +1,7 @@
 //! ACL users: logging in, their rules on every path, and changes that reach open connections.
 
 mod every_command;
+mod external;
 
 use neokv_encoding::catalog::{Catalog, USERS};
 use tempfile::TempDir;

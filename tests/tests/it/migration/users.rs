@@ -106,6 +106,23 @@ fn users_are_replaced_only_on_request() {
 }
 
 #[test]
+fn a_file_does_not_pretend_to_replace_requirepass() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let server = Server::neokv(&["--requirepass", "sesame"]).unwrap();
+    let import = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        let words = ["import-users", file.path().to_str().unwrap(), "--replace", "-w"];
+        neoctl(&server, &words).env("NEOKV_PASSWORD", "sesame").output().unwrap()
+    };
+    // The line that such a server lists itself.
+    let same = import("user default on ~* &* +@all\n");
+    assert!(same.status.success(), "{same:?}");
+    let other = import("user default on >fresh ~* &* +@all\n");
+    let said = String::from_utf8_lossy(&other.stderr);
+    assert!(!other.status.success() && said.contains("--requirepass"), "{other:?}");
+}
+
+#[test]
 fn the_open_default_user_of_a_file_does_not_remove_a_password() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let server = Server::neokv(&[]).unwrap();
