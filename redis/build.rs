@@ -3,6 +3,7 @@
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");
     let files = protox::compile(["peer.proto"], ["proto"])?;
-    prost_build::Config::new().bytes(["."]).boxed(".neokv.peer.Request.user").compile_fds(files)?;
+    let mut config = prost_build::Config::new();
+    config.bytes(["."]).btree_map(["."]).boxed(".neokv.peer.Request.user").compile_fds(files)?;
     Ok(())
 }

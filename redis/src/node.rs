@@ -277,9 +277,7 @@ impl Node {
         let context = Arc::clone(&self.context);
         let store = Arc::clone(&context.store);
         let pause = context.settings.config.expire_interval;
-        let count = move |keys| {
-            context.stats.expired_keys.fetch_add(keys, Ordering::Relaxed);
-        };
+        let count = move |namespace, keys| context.count_expired(namespace, keys);
         // A purge during a restore would change rows and counts that are still arriving.
         let context = Some(Arc::clone(&self.context));
         task::spawn(cleaner::run_in(context, store, pause, self.stop.subscribe(), count))

@@ -178,6 +178,11 @@ impl Session {
         self.grant.as_ref().map_or(OPEN_NAMESPACE, |grant| grant.namespace)
     }
 
+    /// Whether that is another one than the default namespace.
+    pub(crate) fn is_tenant(&self) -> bool {
+        self.namespace() != OPEN_NAMESPACE
+    }
+
     /// The user whose rules apply; `None` if there are none.
     #[inline]
     pub(crate) fn user(&self) -> Option<&User> {

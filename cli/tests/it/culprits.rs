@@ -91,6 +91,37 @@ fn the_culprits_of_all_stores_are_in_one_list() {
 }
 
 #[test]
+fn a_token_gets_the_hot_keys_of_its_tenant() {
+    let real = Real::cluster(1);
+    let mut put = real.command("namespace put 7 --name shop -w");
+    assert!(put.env("NEOKV_TOKEN", "blue").output().unwrap().status.success());
+    let mut shop = real.connect();
+    assert!(!shop.call(&["AUTH", "blue"]).unwrap().is_error());
+    let is_over = AtomicBool::new(false);
+    let hot_keys = |token: Option<&str>| {
+        until("a sample has keys", || {
+            let mut top = real.command("-o json top keys");
+            let output = top.envs(token.map(|it| ("NEOKV_PASSWORD", it))).output().unwrap();
+            let printed: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+            let keys = column(&printed["answer"]["rows"], "/key/decoded");
+            Ok((!keys.is_empty()).then_some(keys))
+        })
+    };
+    std::thread::scope(|scope| {
+        let _load = EndOnDrop(&is_over);
+        scope.spawn(|| {
+            let mut default = real.connect();
+            while !is_over.load(Ordering::Relaxed) {
+                shop.call(&["GET", "cart"]).unwrap();
+                default.call(&["GET", "job"]).unwrap();
+            }
+        });
+        assert_eq!(hot_keys(Some("blue")).unwrap(), ["cart"]);
+        assert_eq!(hot_keys(None).unwrap(), ["job"]);
+    });
+}
+
+#[test]
 fn a_dump_has_the_rows_of_the_search_indexes() {
     let real = Real::alone(&[]);
     real.redis("FT.CREATE pets ON HASH PREFIX 1 pet: SCHEMA kind TAG age NUMERIC");

@@ -197,8 +197,9 @@ impl Tenants {
         reserved.ok_or_else(|| CommandError::custom(TOO_MANY_WRITES))
     }
 
+    /// The namespace of a stored one, unless that is the default namespace.
     #[inline]
-    fn tenant(&self, stored: u32) -> Option<u32> {
+    pub(crate) fn tenant(&self, stored: u32) -> Option<u32> {
         let owner = (stored != OPEN_NAMESPACE).then(|| self.databases.owner(stored));
         owner.filter(|owner| *owner != OPEN_NAMESPACE)
     }

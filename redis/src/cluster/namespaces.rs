@@ -125,6 +125,14 @@ impl NamespaceTable {
                 Namespace::closed(id)
             })
         });
+        if let Some(before) = self.context.schema.namespaces_copy() {
+            // Also for a new tenant, before its first login: keys that a removed one has left under
+            // the same ID go on expiring.
+            let ids =
+                |all: &api::Namespaces| BTreeSet::from_iter(all.namespaces.iter().map(|it| it.id));
+            let lasting = &ids(&before) & &ids(&message);
+            self.context.stats.tenants.retain(|id| lasting.contains(&id));
+        }
         self.context.schema.learn(known);
         self.context.services.maxmemory.set_tenants(maxmemory_of(&message));
         self.context.schema.set_loading(!message.restoring.is_empty());

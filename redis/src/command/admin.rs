@@ -54,8 +54,8 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
                 help: &["RESET <type>", "    Removes all entries."];
         };
     "monitor", 1, session!(monitor), [Admin NoScript Loading Stale], "1.0.0", "O(1)",
-        "Stream the commands that other clients of the default namespace send to this node.",
-        roles: &[NotQueued, ShowsTraffic];
+        "Stream the commands that other clients of this namespace send to this node.",
+        roles: &[NotQueued, ShowsTraffic, ForTenants];
     "shutdown", -1, session!(shutdown), [Admin NoScript Loading Stale NoMulti AllowBusy], "1.0.0",
         "O(1)",
         "Stop this node as SIGTERM does; the connection closes without a reply.",

@@ -57,6 +57,7 @@ use neokv_engine::{Direction, KeyRange};
 use neokv_raftstore::transport::Connected;
 use neokv_resp::{Reply, parse_integer};
 
+pub(super) use self::view::visible_nodes;
 use self::view::{ClusterView, NodeView, Served, append};
 use super::container::subcommand_help;
 use super::declare::{SessionCx, commands, session};
@@ -225,15 +226,18 @@ fn replicas_reply(cluster: &ClusterView, id: &[u8]) -> CommandResult {
 fn links(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     let topology = cx.host.topology();
     let (nodes, connections) = (topology.nodes(), topology.connections());
+    let is_tenant = cx.session.is_tenant();
     let links = nodes.iter().flat_map(|node| {
         let with_it = connections.iter().filter(|connected| connected.store == node.store);
-        with_it.map(|connected| link(&node.id, connected))
+        with_it.map(|connected| link(&node.id, connected, is_tenant))
     });
     Ok(Reply::Array(links.collect()))
 }
 
-fn link(node: &str, connected: &Connected) -> Reply {
+fn link(node: &str, connected: &Connected, is_tenant: bool) -> Reply {
     let Connected { is_outgoing, since, waiting_bytes, .. } = *connected;
+    // These bytes are the writes of all namespaces.
+    let waiting_bytes = if is_tenant { 0 } else { waiting_bytes };
     let since = since.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     Reply::Map(vec![
         (Reply::bulk("direction"), Reply::bulk(if is_outgoing { "to" } else { "from" })),

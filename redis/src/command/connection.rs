@@ -267,6 +267,7 @@ fn authenticate(
     if !cx.session.client.try_set_tenant(grant.namespace) {
         // Commands that the client has sent already must not run in another namespace.
         cx.session.closing = true;
+        cx.host.stats().tenants.update(grant.namespace, |it| it.rejected_connections += 1);
         return Err(CommandError::custom("ERR max number of clients reached for this namespace"));
     }
     // A change of the namespace ends the subscriptions by itself. A client whose token was revoked

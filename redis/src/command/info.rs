@@ -13,10 +13,12 @@
 //! Fields that Redis has and that mean something here keep Redis's names, so that monitoring for
 //! Redis works: a dashboard that plots `used_memory` needs no change. A count of what never
 //! happens here is 0 ([`constant`]), and a field for which NeoKV has no true value is absent.
+//! A [`tenant`] sees fewer fields, with its own counts.
 
 pub mod config;
 mod constant;
 mod sections;
+mod tenant;
 
 use neokv_resp::Reply;
 
@@ -47,16 +49,25 @@ fn info(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 
 /// The reply of INFO to a client of this namespace.
 pub(crate) fn of_namespace(host: &dyn Host, namespace: u32, args: &Args) -> Reply {
-    reply(host, &host.facts(namespace), &host.activity(namespace, shows_keys(args)), args)
+    reply(host, host.facts(namespace), host.activity(namespace, shows_keys(args)), args)
 }
 
 /// The reply of INFO with these arguments.
-pub(crate) fn reply(host: &dyn Host, facts: &Facts, activity: &Activity, args: &Args) -> Reply {
-    let source = InfoSource { facts, settings: host.settings(), identity: host.identity() };
-    let mut text = sections::render_with(&source, activity, args::rest(args, 1));
+pub(crate) fn reply(
+    host: &dyn Host,
+    mut facts: Facts,
+    mut activity: Activity,
+    args: &Args,
+) -> Reply {
+    tenant::narrow(&mut facts, &mut activity);
+    let source = InfoSource { facts: &facts, settings: host.settings(), identity: host.identity() };
+    let mut text = sections::render_with(&source, &activity, args::rest(args, 1));
     // Keyspace is the last section. While it is complete, it has only the lines that Redis has.
     if activity.is_keyspace_incomplete && shows_keys(args) {
         text += "keyspace_incomplete:1\r\n";
+    }
+    if activity.tenant.is_some() {
+        text = tenant::filter(&text);
     }
     Reply::Verbatim("txt", text.into())
 }

@@ -75,7 +75,7 @@ fn role(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     if cx.session.client.is_for_sentinel {
         return Ok(super::sentinel::port::role(cx));
     }
-    let (nodes, me) = (cx.host.topology().nodes(), &cx.host.identity().node);
+    let (nodes, me) = (super::cluster::visible_nodes(cx), &cx.host.identity().node);
     let applied = nodes.iter().find(|node| node.id == *me).map_or(0, |node| node.applied);
     let master = vec![Reply::bulk("master"), Reply::count(applied), Reply::Array(Vec::new())];
     Ok(super::sentinel::follower_role(cx, applied).unwrap_or(Reply::Array(master)))

@@ -17,6 +17,7 @@ use neokv_resp::Reply;
 
 use super::fenced::Fenced;
 use super::interests::{Tenure, tenure};
+use super::observe::count_lookups;
 use super::waiters::{End, Waiter};
 use super::{RedisEvaluator, RunNotes};
 use crate::access::quota::Meter;
@@ -183,6 +184,7 @@ impl<'e> Run<'e> {
             self.limit_work();
             self.budget = self.budget_of(index, command);
             let before = self.checkpoint();
+            let lookups = self.draft.lookups().counts();
             let requester = self.requesters.get::<Requester>(index);
             self.user = requester.and_then(|it| it.user.as_deref());
             let result = self.metered(&mut meter, |run| match requester {
@@ -213,6 +215,7 @@ impl<'e> Run<'e> {
             outcomes.push(Outcome::Reply(reply));
             self.propagate(before.mark);
             self.draft.release(start, before.mark);
+            count_lookups(self.evaluator, command, lookups, self.draft.lookups().counts());
         }
         self.evaluator.services.admin.keyspace.add(self.draft.lookups());
         outcomes

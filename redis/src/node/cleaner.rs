@@ -134,12 +134,12 @@ fn find_unless(
 
 /// Removes the expired keys of every Region that this store leads, until `stop` becomes true or its
 /// sender is gone. Waits for `pause` after a round that found less than a full batch. `removed` is
-/// called with every number of keys that were removed.
+/// called with a stored namespace and a number of keys that were removed from it.
 pub async fn run(
     store: Arc<Store<RedisMachine>>,
     pause: Duration,
     stop: tokio::sync::watch::Receiver<bool>,
-    removed: impl Fn(u64) + Send + Sync,
+    removed: impl Fn(u32, u64) + Send + Sync,
 ) {
     run_in(None, store, pause, stop, removed).await;
 }
@@ -150,7 +150,7 @@ pub(crate) async fn run_in(
     store: Arc<Store<RedisMachine>>,
     pause: Duration,
     mut stop: tokio::sync::watch::Receiver<bool>,
-    removed: impl Fn(u64) + Send + Sync,
+    removed: impl Fn(u32, u64) + Send + Sync,
 ) {
     let clean = async {
         let mut progress = Progress::default();
@@ -160,7 +160,7 @@ pub(crate) async fn run_in(
                 may_purge() && round(&store, context.clone(), &mut progress, &removed).await;
             let (began, wait) = (Instant::now(), if is_busy { Duration::ZERO } else { pause });
             while !progress.unfinished.is_empty() && began.elapsed() < wait && may_purge() {
-                removed(resume(&store, context.clone(), &mut progress).await);
+                resume(&store, context.clone(), &mut progress, &removed).await;
                 progress.report(&store, pause);
             }
             progress.report(&store, pause);
@@ -185,6 +185,7 @@ pub(crate) async fn run_touched(
     context: Arc<Context>,
     mut stop: tokio::sync::watch::Receiver<bool>,
 ) {
+    let removed = |namespace: u32, keys: u64| context.count_expired(namespace, keys);
     let purge = async {
         loop {
             let keys = context.evaluator.touched.take().await.into_iter();
@@ -197,8 +198,7 @@ pub(crate) async fn run_touched(
             // A follower leaves its keys to the leader's scan.
             let purges = purges(&context.store, keys.collect()).into_values();
             let led = purges.filter(|it| it.region.is_serving() && context.may_purge());
-            let removed = propose_all(&context.store, led).await.keys;
-            context.stats.expired_keys.fetch_add(removed, std::sync::atomic::Ordering::Relaxed);
+            propose_all(&context.store, led, &removed).await;
         }
     };
     tokio::select! {
@@ -243,7 +243,7 @@ async fn round(
     store: &Arc<Store<RedisMachine>>,
     context: Option<Arc<Context>>,
     progress: &mut Progress,
-    removed: &(impl Fn(u64) + Sync),
+    removed: &(impl Fn(u32, u64) + Sync),
 ) -> bool {
     let (reader, from, batch) = (Arc::clone(store), progress.next, progress.pace.batch);
     let found = neokv_raftstore::spawn_blocking(move || {
@@ -262,8 +262,7 @@ async fn round(
     let is_full = found.keys.len() >= BATCH;
     let was_full = std::mem::replace(&mut progress.was_full, is_full);
     let last = found.keys.last().map(|expired| expired.slot);
-    let counts = remove(store, found.keys, progress).await;
-    removed(counts.keys);
+    let counts = remove(store, found.keys, progress, removed).await;
     if let Some(last) = last.filter(|_| is_full && counts == PurgeCounts::default()) {
         // Their Region does not write now, or its clock has not reached them. Others must not wait
         // for it.
@@ -274,12 +273,13 @@ async fn round(
     is_full || (was_full && progress.next == 0)
 }
 
-/// Purges the first of the unfinished slots again. Returns the number of keys that were removed.
+/// Purges the first of the unfinished slots again.
 async fn resume(
     store: &Arc<Store<RedisMachine>>,
     context: Option<Arc<Context>>,
     progress: &mut Progress,
-) -> u64 {
+    removed: &(impl Fn(u32, u64) + Sync),
+) {
     let (reader, mut slots) = (Arc::clone(store), std::mem::take(&mut progress.unfinished));
     let found = neokv_raftstore::spawn_blocking(move || {
         let mut keys = Vec::new();
@@ -294,9 +294,9 @@ async fn resume(
         }
         (keys, slots)
     });
-    let Ok((keys, rest)) = found.await else { return 0 };
+    let Ok((keys, rest)) = found.await else { return };
     progress.unfinished = rest;
-    remove(store, keys, progress).await.keys
+    remove(store, keys, progress, removed).await;
 }
 
 /// Finds the expired keys in those of `slots` that this store leads.
@@ -321,11 +321,12 @@ async fn remove(
     store: &Store<RedisMachine>,
     keys: Vec<Expired>,
     progress: &mut Progress,
+    removed: &(impl Fn(u32, u64) + Sync),
 ) -> PurgeCounts {
     let slots: Vec<u16> = keys.iter().map(|expired| expired.slot).collect();
     let oldest = keys.iter().map(|expired| expired.key.expire_ms).min().unwrap_or(u64::MAX);
     let lag = Duration::from_millis(store.config().clock.now_ms().saturating_sub(oldest));
-    let counts = propose_all(store, purges(store, keys).into_values()).await;
+    let counts = propose_all(store, purges(store, keys).into_values(), removed).await;
     let has_removed = counts != PurgeCounts::default();
     progress.period.lag = progress.period.lag.max(lag);
     progress.period.is_saturated |= counts.is_cut || (has_removed && slots.len() >= BATCH);
@@ -366,23 +367,31 @@ fn purges(store: &Store<RedisMachine>, keys: Vec<Expired>) -> BTreeMap<u64, Purg
 async fn propose_all(
     store: &Store<RedisMachine>,
     purges: impl Iterator<Item = Purge>,
+    removed: &(impl Fn(u32, u64) + Sync),
 ) -> PurgeCounts {
     let outcomes = join_all(purges.map(|purge| purge.propose(store))).await;
-    outcomes.iter().flatten().fold(PurgeCounts::default(), |counts, outcome| match outcome {
-        Done::Reply(reply) => counts.plus(reply),
-        _ => counts,
-    })
+    let mut counts = PurgeCounts::default();
+    for (namespace, outcome) in outcomes.iter().flatten() {
+        if let Done::Reply(reply) = outcome {
+            removed(*namespace, PurgeCounts::default().plus(reply).keys);
+            counts = counts.plus(reply);
+        }
+    }
+    counts
 }
 
 impl Purge {
-    /// Proposes it; returns the outcomes, or none if they are not known.
-    async fn propose(self, store: &Store<RedisMachine>) -> Vec<Done<LogCommand, Reply>> {
-        let (region, mut commands) = (self.region, Vec::new());
+    /// Proposes it; returns each outcome with its stored namespace, or none if they are not known.
+    async fn propose(self, store: &Store<RedisMachine>) -> Vec<(u32, Done<LogCommand, Reply>)> {
+        let mut commands = Vec::new();
+        let mut namespaces = Vec::new();
         for (namespace, keys) in self.by_namespace {
             let purge = |keys: &[ExpiredKey]| LogCommand::Purge { namespace, keys: keys.to_vec() };
             commands.extend(keys.chunks(BATCH).map(purge));
+            namespaces.resize(commands.len(), namespace);
         }
-        propose(store, &region, self.epoch, commands).await
+        let outcomes = propose(store, &self.region, self.epoch, commands).await;
+        namespaces.into_iter().zip(outcomes).collect()
     }
 }
 

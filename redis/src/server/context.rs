@@ -194,6 +194,22 @@ impl Context {
         !self.schema.is_loading() && self.services.admin.pause.holds(true).is_none()
     }
 
+    /// Counts expired keys that were removed from a stored namespace.
+    pub(crate) fn count_expired(&self, stored: u32, keys: u64) {
+        self.stats.expired_keys.fetch_add(keys, Ordering::Relaxed);
+        if let Some(tenant) = self.services.tenants().tenant(stored) {
+            self.stats.tenants.update(tenant, |counts| counts.expired_keys += keys);
+        }
+    }
+
+    /// Counts keys that were evicted from a namespace.
+    pub(crate) fn count_evicted(&self, namespace: u32, keys: u64) {
+        self.stats.evicted_keys.fetch_add(keys, Ordering::Relaxed);
+        if let Some(tenant) = self.services.tenants().tenant(namespace) {
+            self.stats.tenants.update(tenant, |counts| counts.evicted_keys += keys);
+        }
+    }
+
     /// How the search indexes stood after the last pass.
     pub(crate) fn index_status(&self) -> search::Status {
         *self.services.indexes.status.lock()

@@ -39,7 +39,7 @@ pub(crate) struct Exchange {
 impl Exchange {
     pub(crate) fn new(mut link: Link) -> Exchange {
         let grant = protected::initial_grant(&*link.context, &link.client);
-        link.set_authenticated(grant.is_some());
+        link.follow_grant(grant.as_ref());
         Exchange {
             context: Arc::clone(&link.context),
             session: Session::new(Arc::clone(&link.client), grant, identity::random()),

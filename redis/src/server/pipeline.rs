@@ -137,7 +137,7 @@ impl Pipeline {
     async fn refuse_bytes(&mut self, error: &ProtocolError) -> Result<(), CloseReason> {
         self.flush_pending().await?;
         let text = format!("ERR {error}");
-        self.exchange.context.stats.count_error(&text);
+        self.exchange.link.stats.count_error(&self.exchange.context.stats, &text);
         self.exchange.session.begin_command();
         self.exchange.responder().send(|out, protocol| out.push(&Reply::error(text), protocol));
         self.exchange.session.closing = true;
@@ -349,11 +349,11 @@ impl Pipeline {
     async fn run_session(&mut self, call: Call) -> Result<(), CloseReason> {
         let Exchange { link, session, writes, args, .. } = &mut self.exchange;
         let outcome = local::run_session(link, session, &mut writes.written, (call, args)).await?;
+        link.follow_grant(session.grant.as_ref());
         self.exchange.finish(call, outcome);
         if quota::is_essential(call.command) {
             quota::spare_reply(&mut self.exchange.link);
         }
-        self.exchange.link.set_authenticated(self.exchange.session.is_authenticated());
         Ok(())
     }
 

@@ -20,7 +20,9 @@ use crate::command::declare::Flag;
 use crate::command::table;
 use crate::process::clock;
 use crate::process::usage::{Cpu, Memory};
-use crate::state::facts::{Activity, Expiring, ExpiryFacts, Facts, RaftFacts, ServerFacts};
+use crate::state::facts::{
+    Activity, Expiring, ExpiryFacts, Facts, RaftFacts, ServerFacts, TenantActivity,
+};
 use crate::state::slots::SlotSet;
 use crate::state::stats::errors::without_script_codes;
 
@@ -72,7 +74,10 @@ pub(crate) fn facts_without_keys(context: &Context, namespace: Option<u32>) -> F
 
 /// The rest of what INFO tells a client of this namespace.
 pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Activity {
-    let (clients, services) = (context.clients.all(), &context.services);
+    let services = &context.services;
+    let is_tenant = namespace != OPEN_NAMESPACE;
+    let mut clients = context.clients.all();
+    clients.retain(|client| !is_tenant || client.tenant() == namespace);
     let counted = with_keys.then(|| count_databases(context, namespace));
     let is_keyspace_incomplete = matches!(counted, Some(Err(_)));
     let counted = counted.and_then(Result::ok).unwrap_or_default();
@@ -114,6 +119,11 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         saves: services.admin.saves.status(),
         writes: writes(context),
         expired_fields: context.stats.since_reset().expired_fields,
+        tenant: is_tenant.then(|| TenantActivity {
+            clients: clients.len() as u64,
+            counts: context.stats.tenants.counts(namespace),
+            is_incomplete: false,
+        }),
     }
 }
 
@@ -170,7 +180,7 @@ fn add(sum: RaftFacts, region: Status) -> RaftFacts {
     }
 }
 
-/// Clients and commands.
+/// Clients and commands, of all namespaces.
 fn server(context: &Context, namespace: Option<u32>) -> ServerFacts {
     let (stats, is_since_start) = (&context.stats, namespace.is_none());
     let mut totals = if is_since_start { stats.since_start() } else { stats.since_reset() };
@@ -178,15 +188,9 @@ fn server(context: &Context, namespace: Option<u32>) -> ServerFacts {
     command_stats.retain(|count| is_since_start || count.calls != 0 || count.rejected != 0);
     let commands = command_stats.iter().map(|count| count.calls).sum();
     let error_replies = totals.errors.values().sum();
-    match namespace.map(|stored| context.services.databases.owner(stored)) {
+    if is_since_start {
         // Anyone may read the metrics.
-        None => totals.errors = without_script_codes(totals.errors),
-        Some(OPEN_NAMESPACE) => {}
-        // A store counts all namespaces together, so these would tell a tenant what others do.
-        Some(_) => {
-            command_stats.clear();
-            totals.errors.clear();
-        }
+        totals.errors = without_script_codes(totals.errors);
     }
     ServerFacts {
         clients: u64::try_from(context.clients.len()).unwrap_or(u64::MAX),

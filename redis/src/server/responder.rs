@@ -1,7 +1,7 @@
 //! Ends a command: counts it, logs it, and sends its reply unless CLIENT REPLY says otherwise.
 //!
-//! The slow log and MONITOR show only the default namespace, whose clients read them. The keys and
-//! values of other namespaces are not theirs to see.
+//! The slow log shows only the default namespace, whose clients read it, and MONITOR only that of
+//! its client. The keys and values of other namespaces are not theirs to see.
 
 use std::time::{Duration, Instant};
 
@@ -65,9 +65,9 @@ impl Responder<'_> {
             }
             Outcome::Rejected(reply) => {
                 let stats = &self.link.context.stats;
-                stats.count_rejected(call.position);
+                self.link.stats.count_rejected(stats, call.position);
                 if let Reply::Error(text) = &reply {
-                    stats.count_error(text);
+                    self.link.stats.count_error(stats, text);
                 }
                 self.send(|output, protocol| output.push(&reply, protocol));
             }
@@ -143,13 +143,10 @@ impl Responder<'_> {
     pub(crate) fn note_request(&self, command: &Command) {
         let Words::Args(args) = self.words else { return };
         let services = &self.link.context.services;
-        if services.pubsub.monitors.has_any()
-            && !command.has(Flag::Admin)
-            && self.session.namespace() == OPEN_NAMESPACE
-        {
+        if services.pubsub.monitors.has_any() && !command.has(Flag::Admin) {
             let client = &self.link.client;
-            let line = monitor_line(self.session.database(), client.peer, args);
-            services.pubsub.show_to_monitors(client.id, line);
+            let line = || monitor_line(self.session.database(), client.peer, args);
+            services.show_to_monitors(self.session.namespace(), client.id, line);
         }
         if services.admin.large_requests.is_on() {
             self.record(&services.admin.large_requests, budget::bytes_of(args, 0) as u64);

@@ -30,6 +30,7 @@ mod sentinel;
 mod setups;
 mod snapshots;
 mod spanning;
+mod tenant_stats;
 mod tenants;
 mod tracking;
 mod transactions;

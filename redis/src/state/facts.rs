@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use neokv_encoding::eviction::Policy;
 use neokv_engine::EngineStats;
 
+use crate::peers::rpc::TenantCounts;
 use crate::process::disk::DiskFacts;
 use crate::process::usage::{Cpu, Memory};
 use crate::state::stats::CommandCount;
@@ -133,6 +134,19 @@ pub struct Activity {
     pub(crate) writes: u64,
     /// Hash fields that expiry has removed from the replicas of this store.
     pub expired_fields: u64,
+    /// Set if the client is a tenant. INFO then shows it in place of the store's totals.
+    pub(crate) tenant: Option<TenantActivity>,
+}
+
+/// What one tenant does.
+#[derive(Clone, Debug)]
+pub(crate) struct TenantActivity {
+    /// Its connections to this node.
+    pub(crate) clients: u64,
+    /// Those of this node, or on a proxy of all stores.
+    pub(crate) counts: TenantCounts,
+    /// Whether the counts of some store are missing.
+    pub(crate) is_incomplete: bool,
 }
 
 /// A number of keys with an expiry.

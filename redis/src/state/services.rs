@@ -136,6 +136,26 @@ impl Services {
         reached
     }
 
+    /// Shows a command of the client `sender` to the monitors of its namespace, if there are any.
+    /// That counts as run time, as a message does.
+    #[cold]
+    pub(crate) fn show_to_monitors(
+        &self,
+        namespace: u32,
+        sender: u64,
+        line: impl FnOnce() -> Bytes,
+    ) {
+        let monitors = u32::try_from(self.pubsub.monitors.count(namespace)).unwrap_or(u32::MAX);
+        if monitors == 0 {
+            return;
+        }
+        let began = Instant::now();
+        self.pubsub.show_to_monitors(namespace, sender, line());
+        if let Some(quota) = self.tenants().quota(namespace) {
+            quota.ran(Instant::now(), began.elapsed() + DELIVERY_TIME.saturating_mul(monitors));
+        }
+    }
+
     /// Sends a message to its subscribers on all stores. Returns the number of the known ones.
     pub fn publish(&self, message: Message) -> u64 {
         let (here, elsewhere) = (self.deliver(&message), self.pubsub.reach_elsewhere(&message));

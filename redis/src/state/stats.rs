@@ -10,11 +10,12 @@
 //! ```
 //!
 //! [`ServerStats`] holds one row of atomics per command of the table and one per slot, allocated at
-//! the start.
+//! the start. What a tenant does is counted once more, in [`tenants`].
 
 pub(crate) mod errors;
 mod latency;
 pub(crate) mod rates;
+mod tenants;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,6 +28,8 @@ use parking_lot::Mutex;
 
 use self::latency::Latencies;
 use self::rates::Rates;
+use self::tenants::TenantStats;
+use crate::peers::rpc::CallCounts;
 
 /// The counters of a server. They only grow, until [`ServerStats::reset`].
 pub struct ServerStats {
@@ -48,6 +51,7 @@ pub struct ServerStats {
     /// never reset.
     pub(crate) latency: Histogram,
     pub(crate) rates: Rates,
+    pub(crate) tenants: TenantStats,
     commands: Vec<CommandStats>,
     errors: Mutex<BTreeMap<String, u64>>,
     /// What resets have taken out of the counters.
@@ -134,6 +138,7 @@ impl ServerStats {
             output_limit_closed: AtomicU64::new(0),
             latency: Histogram::default(),
             rates: Rates::default(),
+            tenants: TenantStats::default(),
             commands: names.into_iter().map(CommandStats::new).collect(),
             errors: Mutex::new(BTreeMap::new()),
             cleared: Mutex::default(),
@@ -160,6 +165,7 @@ impl ServerStats {
         let Totals { commands, input_bytes, output_bytes, .. } = self.since_start();
         let calls = commands.iter().map(|[calls, ..]| calls).sum();
         self.rates.sample(now, [calls, input_bytes, output_bytes]);
+        self.tenants.sample(now);
     }
 
     /// Calls of all commands that ran.
@@ -220,6 +226,7 @@ impl ServerStats {
         add_errors(&mut cleared, errors::without_script_codes(counts));
         self.output_limit_closed.store(0, Ordering::Relaxed);
         self.commands.iter().for_each(|row| row.latencies.reset());
+        self.tenants.retain(|_| false);
     }
 
     /// The counters since the last reset.
@@ -273,14 +280,24 @@ impl ServerStats {
         errors::count(&mut self.errors.lock(), text);
     }
 
-    /// Counts a call that has no connection: a script's.
-    pub(crate) fn count_call(&self, position: usize, time: Duration, has_failed: bool) {
+    /// Counts a call that has no connection: a script's, which may be a tenant's.
+    pub(crate) fn count_call(
+        &self,
+        tenant: Option<u32>,
+        position: usize,
+        time: Duration,
+        has_failed: bool,
+    ) {
         let Some(row) = self.commands.get(position) else { return };
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX / 2);
         row.calls.fetch_add(1, Ordering::Relaxed);
         row.nanos.fetch_add(nanos, Ordering::Relaxed);
         row.failed.fetch_add(has_failed.into(), Ordering::Relaxed);
         row.latencies.record(nanos, 1);
+        if let Some(tenant) = tenant {
+            let call = CallCounts { calls: 1, nanos, rejected: 0, failed: has_failed.into() };
+            self.tenants.update(tenant, |counts| counts.count_calls(row.name, call));
+        }
     }
 
     /// Counts a call that was refused before it ran.
@@ -323,6 +340,8 @@ impl CommandStats {
 /// What one connection has counted and not yet added to the [`ServerStats`].
 #[derive(Debug, Default)]
 pub struct ConnectionStats {
+    /// The namespace that it is logged in to, unless that is the default one.
+    tenant: Option<u32>,
     position: usize,
     calls: u64,
     nanos: u64,
@@ -338,6 +357,18 @@ pub struct ConnectionStats {
 }
 
 impl ConnectionStats {
+    /// Counts for this tenant from now on. It also gets the bytes of the batch with the login.
+    pub(crate) fn set_tenant(&mut self, stats: &ServerStats, tenant: Option<u32>) {
+        if self.tenant == tenant {
+            return;
+        }
+        self.flush_command(stats);
+        self.tenant = tenant;
+        if let Some(tenant) = tenant {
+            stats.tenants.update(tenant, |counts| counts.connections += 1);
+        }
+    }
+
     /// Counts `calls` calls of the command at `position` of the table, which took `time` together.
     pub fn count(&mut self, stats: &ServerStats, position: usize, calls: u64, time: Duration) {
         self.turn_to(stats, position);
@@ -350,7 +381,24 @@ impl ConnectionStats {
     pub fn count_failure(&mut self, stats: &ServerStats, position: usize, text: &str) {
         self.turn_to(stats, position);
         self.failed += 1;
+        self.count_error(stats, text);
+    }
+
+    /// Counts an error reply.
+    pub(crate) fn count_error(&self, stats: &ServerStats, text: &str) {
         stats.count_error(text);
+        if let Some(tenant) = self.tenant {
+            stats.tenants.update(tenant, |counts| counts.count_error(text));
+        }
+    }
+
+    /// Counts a call that was refused before it ran.
+    pub(crate) fn count_rejected(&self, stats: &ServerStats, position: usize) {
+        stats.count_rejected(position);
+        if let Some((tenant, row)) = self.tenant.zip(stats.commands.get(position)) {
+            let call = CallCounts { rejected: 1, ..CallCounts::default() };
+            stats.tenants.update(tenant, |counts| counts.count_calls(row.name, call));
+        }
     }
 
     /// Counts a command whose first key is in this slot.
@@ -379,6 +427,14 @@ impl ConnectionStats {
         if self.batch_calls != 0 {
             let time = Duration::from_nanos(std::mem::take(&mut self.batch_nanos));
             stats.latency.record(time, std::mem::take(&mut self.batch_calls));
+        }
+        if let Some(tenant) = self.tenant
+            && self.input + self.output != 0
+        {
+            stats.tenants.update(tenant, |counts| {
+                counts.input_bytes += self.input;
+                counts.output_bytes += self.output;
+            });
         }
         for (mine, shared) in
             [(&mut self.input, &stats.input_bytes), (&mut self.output, &stats.output_bytes)]
@@ -411,6 +467,13 @@ impl ConnectionStats {
         let Some(row) = stats.commands.get(self.position) else { return };
         if let Some(mean) = self.nanos.checked_div(self.calls) {
             row.latencies.record(mean, self.calls);
+        }
+        if let Some(tenant) = self.tenant
+            && self.calls + self.failed != 0
+        {
+            let ConnectionStats { calls, nanos, failed, .. } = *self;
+            let more = CallCounts { calls, nanos, rejected: 0, failed };
+            stats.tenants.update(tenant, |counts| counts.count_calls(row.name, more));
         }
         self.batch_calls += self.calls;
         self.batch_nanos = self.batch_nanos.saturating_add(self.nanos);

@@ -229,7 +229,7 @@ pub(super) fn beside_queue(neokv: &[&str], scale: f64, print: impl Fn(&str)) -> 
         std::thread::sleep(LENGTH.mul_f64(scale / 10.0));
         let stored = 100.0 * f64::from(count_keys(&mut observer)?) / f64::from(kept);
         let evicted = info(&mut observer, "stats", "evicted_keys")?;
-        let disk = info(&mut observer, "neokv", "disk_used")? / 1e6;
+        let disk = info(&mut server.connect()?, "neokv", "disk_used")? / 1e6;
         let seconds = began.elapsed().as_secs();
         let jobs = jobs.load(Ordering::Relaxed);
         print(&format!("{seconds:7} {stored:9.1} {evicted:13} {disk:8.0} {jobs:8}"));

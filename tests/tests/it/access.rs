@@ -145,10 +145,15 @@ fn a_tenant_does_not_see_the_commands_and_errors_of_others() {
     check(&mut client, &[(r#"EVAL "return redis.error_reply('SECRET x')" 0"#, "-SECRET x")]);
     let page = ask(&mut client, "INFO everything");
     assert!(page.contains("errorstat_SECRET:") && page.contains("cmdstat_eval:"), "{page}");
-    until("the token works", || ask(&mut client, "AUTH blue") == "OK");
+    check(&mut client, &[("SET k v", "OK"), ("GET k", "\"v\""), ("AUTH blue", "OK")]);
+    check(&mut client, &[("GET k", "nil")]);
     let page = ask(&mut client, "INFO everything");
-    assert!(page.contains("total_commands_processed:"), "{page}");
-    assert!(!page.contains("errorstat_") && !page.contains("cmdstat_"), "{page}");
+    for own in ["keyspace_hits:0", "rdb_changes_since_last_save:0", "cmdstat_get:calls=1,"] {
+        assert!(page.contains(own), "{own}: {page}");
+    }
+    for foreign in ["errorstat_", "cmdstat_eval", "data_directory"] {
+        assert!(!page.contains(foreign), "{foreign}: {page}");
+    }
 }
 
 #[test]

@@ -110,7 +110,7 @@ fn a_cache_keeps_to_its_limit_through_a_failover_beside_other_tenants() {
             cluster.kill(cluster.busiest().unwrap()).unwrap();
         }
     }
-    // Only now, because a store counts the errors of all tenants together.
+    // Only now, because the operator sees the errors of all tenants together.
     until("the tenant is full", || replies(&cluster, "red", "SET key value", "-OOM "));
     assert!(has_sent(&cluster, "OOM"));
     assert!(peak.into_inner() <= LIMIT * 115 / 100);

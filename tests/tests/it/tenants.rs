@@ -133,6 +133,7 @@ fn a_new_tenant_gets_the_keys_of_a_removed_one_only_on_request() {
     assert!(refusal.contains("has left keys") && refusal.contains("--reuse-keys"), "{refusal}");
     cluster.put_limited_namespace(7, "heir", "red", &["--reuse-keys"]).unwrap();
     let mut heir = log_in(&cluster, 0, "red");
+    assert!(!ask(&mut heir, "INFO commandstats").contains("cmdstat_set"));
     check(&mut heir, &[("ACL LOG", "[]"), (&format!("SCRIPT EXISTS {digest}"), "[0]")]);
     check(&mut heir, &[("SELECT 3", "OK"), ("GET card", "\"secret\""), ("FLUSHALL", "OK")]);
 

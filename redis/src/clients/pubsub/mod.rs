@@ -104,9 +104,9 @@ impl PubSub {
         }
     }
 
-    /// Hands a line to the clients that have sent MONITOR, except its sender.
-    pub(crate) fn show_to_monitors(&self, sender: u64, line: Bytes) {
-        self.monitors.show(&self.backlog, sender, line);
+    /// Hands a line to the clients of a namespace that have sent MONITOR, except its sender.
+    pub(crate) fn show_to_monitors(&self, namespace: u32, sender: u64, line: Bytes) {
+        self.monitors.show(&self.backlog, namespace, sender, line);
     }
 
     /// Hands a message to its subscribers on this node, and returns their number.

@@ -1,6 +1,7 @@
 //! The clients that have sent MONITOR. Their lines wait in the inbox, with its bound.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -14,8 +15,13 @@ use super::backlog::Backlog;
 #[derive(Default)]
 pub(crate) struct Monitors {
     has_any: AtomicBool,
-    /// By the ids of their clients.
-    inboxes: RwLock<BTreeMap<u64, Arc<Inbox>>>,
+    /// By their namespaces and the ids of their clients.
+    inboxes: RwLock<BTreeMap<(u32, u64), Arc<Inbox>>>,
+}
+
+/// The keys of all monitors of a namespace.
+fn keys_of(namespace: u32) -> RangeInclusive<(u32, u64)> {
+    (namespace, 0)..=(namespace, u64::MAX)
 }
 
 impl Monitors {
@@ -25,11 +31,16 @@ impl Monitors {
         self.has_any.load(Ordering::Relaxed)
     }
 
-    /// Hands a status reply to all but the client whose command it shows, which would take the line
-    /// for its reply.
-    pub(super) fn show(&self, backlog: &Backlog, sender: u64, line: Bytes) {
+    /// How many a namespace has.
+    pub(crate) fn count(&self, namespace: u32) -> usize {
+        self.inboxes.read().range(keys_of(namespace)).count()
+    }
+
+    /// Hands a status reply to those of a namespace, but not to the client whose command it shows,
+    /// which would take the line for its reply.
+    pub(super) fn show(&self, backlog: &Backlog, namespace: u32, sender: u64, line: Bytes) {
         let inboxes = self.inboxes.read();
-        let others = inboxes.iter().filter(|(id, _)| **id != sender);
+        let others = inboxes.range(keys_of(namespace)).filter(|((_, id), _)| *id != sender);
         backlog.send(line, others.map(|(_, inbox)| inbox));
     }
 
@@ -37,13 +48,13 @@ impl Monitors {
     pub(super) fn add(&self, inbox: &Arc<Inbox>) {
         let mut inboxes = self.inboxes.write();
         inbox.push(Bytes::from_static(b"+OK\r\n"));
-        inboxes.insert(inbox.client.id, Arc::clone(inbox));
+        inboxes.insert((inbox.namespace, inbox.client.id), Arc::clone(inbox));
         self.has_any.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn remove(&self, client: u64) {
+    pub(super) fn remove(&self, inbox: &Inbox) {
         let mut inboxes = self.inboxes.write();
-        inboxes.remove(&client);
+        inboxes.remove(&(inbox.namespace, inbox.client.id));
         self.has_any.store(!inboxes.is_empty(), Ordering::Relaxed);
     }
 }

@@ -159,7 +159,7 @@ impl Drop for Subscriber {
             let channels = &mut self.pubsub.channels_of(&self.inbox).write();
             self.pubsub.change(channels, ((self.namespace, *kind), name), &self.inbox, false);
         }
-        self.pubsub.monitors.remove(self.inbox.client.id);
+        self.pubsub.monitors.remove(&self.inbox);
         self.pubsub.backlog.close(self.inbox.client.id);
         self.inbox.client.set_subscriptions([0; 3]);
         self.inbox.client.progress.is_monitor.store(false, Ordering::Relaxed);

@@ -26,7 +26,9 @@ pub(crate) const NOT_FOR_TENANTS: &str =
 /// Whether any user of a namespace can run a command.
 #[inline]
 pub(crate) fn is_available(command: &Command, namespace: u32) -> bool {
-    !command.has(Flag::Admin) || namespace == OPEN_NAMESPACE || command.is(Role::ForTenants)
+    // MEMORY DOCTOR describes the whole process, although Redis does not call it administrative.
+    let is_for_operators = || command.has(Flag::Admin) || command.is(Role::DiagnosesMemory);
+    namespace == OPEN_NAMESPACE || !is_for_operators() || command.is(Role::ForTenants)
 }
 
 /// Checks that `user` may make a call on this connection, and logs a refusal. `running` is the

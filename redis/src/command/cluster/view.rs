@@ -56,10 +56,20 @@ pub(super) struct Served {
     pub followers: Vec<usize>,
 }
 
+/// The nodes as a client may see them. A log index would count the writes of all for a tenant.
+pub(crate) fn visible_nodes(cx: &SessionCx<'_>) -> Vec<NodeInfo> {
+    let mut nodes = cx.host.topology().nodes();
+    if cx.session.is_tenant() {
+        nodes.iter_mut().for_each(|node| node.applied = 0);
+    }
+    nodes
+}
+
 impl ClusterView {
     pub fn of(cx: &SessionCx<'_>) -> ClusterView {
         let (topology, local) = (cx.host.topology(), cx.session.client.local);
-        let (regions, nodes) = (topology.regions(), topology.nodes());
+        let regions = topology.regions();
+        let nodes = visible_nodes(cx);
         let readiness = &cx.host.services().admin.readiness;
         // A leader that has lost its quorum is still up, and still shown as the leader.
         let unserved = readiness.unserved();

@@ -167,8 +167,8 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     })
 }
 
-/// In Redis, setting `requirepass` removes all other passwords of `default`. Here it cannot, so even
-/// the present value is refused while there are any.
+/// In Redis, setting `requirepass` removes all other passwords of `default`. Here it cannot, so
+/// even the present value is refused while there are any.
 fn check_only_password(host: &dyn Host, pairs: &Args) -> Result<(), CommandError> {
     let asked = args::pairs(pairs, 0).find(|(name, _)| args::is(name, PASSWORD));
     let password = asked.map(|(_, value)| value).filter(|value| *value != HIDDEN);

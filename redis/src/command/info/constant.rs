@@ -35,3 +35,8 @@ pub(super) fn fields(title: &str) -> impl Iterator<Item = (&'static str, &'stati
     let rows = FIELDS.iter().filter(move |(section, ..)| *section == title);
     rows.flat_map(|(_, value, names)| names.split(' ').map(|name| (name, *value)))
 }
+
+/// Whether a field is one of those.
+pub(super) fn has(name: &str) -> bool {
+    FIELDS.iter().any(|(.., names)| names.split(' ').any(|listed| listed == name))
+}

@@ -172,6 +172,9 @@ fn stats_activity(activity: &Activity, out: &mut Lines) {
     for (what, count) in ["auth", "cmd", "key", "channel"].iter().zip(activity.denials) {
         out.put(&format!("acl_access_denied_{what}"), count);
     }
+    if activity.tenant.as_ref().is_some_and(|tenant| tenant.is_incomplete) {
+        out.put("stats_incomplete", 1);
+    }
 }
 
 fn saves(activity: &Activity, out: &mut Lines) {

@@ -41,7 +41,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "memory",
         "`USAGE` estimates the bytes of the key's rows before compression. `DOCTOR` checks the \
-         process against its limits, and scripts cannot call it.",
+         process against its limits, and scripts and tenants cannot call it.",
     ),
     (
         "keys scan randomkey dbsize flushdb flushall",

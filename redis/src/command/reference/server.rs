@@ -68,8 +68,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
          may be [an estimate](monitoring.md#info-cluster-info-and-ping). \
          `rdb_changes_since_last_save` counts write commands since \
          the last save or start; they are in the log already. \
-         For a tenant, `commandstats` and \
-         `errorstats` are empty. `keyspace_hits` and \
+         A tenant sees \
+         [only its own counts](tenants.md#statistics). `keyspace_hits` and \
          `keyspace_misses` count the keys of read commands, on the node that reads them.",
     ),
     (
@@ -132,7 +132,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "monitor",
-        "Shows the default namespace's commands on this node as they arrive, even if they are \
+        "Shows the commands of its namespace on this node as they arrive, even if they are \
          then queued or redirected, and the calls of scripts that run here. A line is cut off \
          after about 1 MiB of arguments. A monitor with 32 MiB of unread lines is disconnected.",
     ),

@@ -10,7 +10,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -146,7 +145,7 @@ impl Eviction {
         {
             return false;
         }
-        let freed = evict(context, victims).await;
+        let freed = evict(context, owner, victims).await;
         self.limit.note_evicted(freed);
         freed > 0
     }
@@ -161,7 +160,7 @@ fn may_evict(context: &Context, owner: u32) -> bool {
 }
 
 /// Proposes evictions to their Regions. Returns about how many bytes that has freed.
-async fn evict(context: &Context, victims: Vec<Victim>) -> u64 {
+async fn evict(context: &Context, owner: u32, victims: Vec<Victim>) -> u64 {
     let store = &context.store;
     let mut by_region = BTreeMap::new();
     for victim in victims {
@@ -178,6 +177,6 @@ async fn evict(context: &Context, victims: Vec<Victim>) -> u64 {
         Vec::from_iter(evicted.map(|(_, bytes)| bytes))
     });
     let sizes = join_all(proposals).await.concat();
-    context.stats.evicted_keys.fetch_add(sizes.len() as u64, Ordering::Relaxed);
+    context.count_evicted(owner, sizes.len() as u64);
     sizes.iter().sum()
 }

@@ -138,7 +138,7 @@ async fn a_region_that_refuses_does_not_hold_up_what_is_behind_it() {
     let refused = region.propose(EPOCH, vec![purge]).await;
     assert!(matches!(refused, Err(ProposeError::TooBig { .. })));
     let (store, mut at, removed) = (Arc::new(store), Progress::default(), AtomicU64::new(0));
-    let count = |keys| {
+    let count = |_: u32, keys: u64| {
         removed.fetch_add(keys, Ordering::Relaxed);
     };
     assert!(!round(&store, None, &mut at, &count).await, "the next round comes after a pause");
@@ -167,7 +167,7 @@ async fn what_cannot_be_removed_does_not_hold_up_what_is_behind_it() {
     assert_eq!(names(&expired()), ["a"]);
     hands.0.fetch_add(100, Ordering::Relaxed);
     let (store, mut at, removed) = (Arc::new(store), Progress::default(), AtomicU64::new(0));
-    let count = |keys| {
+    let count = |_: u32, keys: u64| {
         removed.fetch_add(keys, Ordering::Relaxed);
     };
     // The first round meets only rows that stay, and asks for a pause.

@@ -213,10 +213,10 @@ mod tests {
     fn a_histogram_is_cumulative_and_survives_a_reset() {
         let stats = ServerStats::new(["get", "set"]);
         for microseconds in [1, 16, 17] {
-            stats.count_call(1, Duration::from_micros(microseconds), false);
+            stats.count_call(None, 1, Duration::from_micros(microseconds), false);
         }
         stats.reset();
-        stats.count_call(1, Duration::from_secs(20), false);
+        stats.count_call(None, 1, Duration::from_secs(20), false);
         let page = table::render(COMMAND_METRICS, &stats);
         let series =
             page.lines().filter_map(|it| it.strip_prefix("neokv_command_duration_seconds"));

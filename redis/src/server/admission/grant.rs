@@ -41,7 +41,7 @@ pub(crate) fn renew_grant(link: &mut Link, session: &mut Session) {
         None => session.closing |= session.grant.as_ref().and_then(Grant::named_user).is_some(),
     }
     session.grant = renewed;
-    link.set_authenticated(session.is_authenticated());
+    link.follow_grant(session.grant.as_ref());
 }
 
 /// Between two batches: follows a change of the client's user without waiting for a command.

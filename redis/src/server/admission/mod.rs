@@ -42,12 +42,12 @@ pub(crate) fn admit(
 pub(crate) fn refuse(link: &mut Link, session: &mut Session, args: &Args, refusal: &Refusal) {
     quota::charge_replies(link, session);
     quota::count_refusal(session, args);
-    link.context.stats.count_error(refusal.text());
+    link.stats.count_error(&link.context.stats, refusal.text());
     if let Refusal::Error { position: Some(position), .. } = refusal {
-        link.context.stats.count_rejected(*position);
+        link.stats.count_rejected(&link.context.stats, *position);
     }
     refused::log_out_if_login(&*link.context, session, args);
-    link.set_authenticated(session.is_authenticated());
+    link.follow_grant(session.grant.as_ref());
     let mut responder = Responder { link, session, words: Words::Args(args) };
     responder.send(|output, _| refusal.write(args, output.buffer()));
     quota::spare_reply(link);

@@ -21,6 +21,7 @@ use super::buffers;
 use super::closing::Closing;
 use super::output::Output;
 use super::stream::Stream;
+use crate::access::schema::{Grant, OPEN_NAMESPACE};
 use crate::clients::pubsub::Inbox;
 use crate::clients::{Client, Unblock};
 use crate::process::budget::Reservation;
@@ -171,10 +172,12 @@ impl Link {
         self.context.services.gate.enter(&self.client).await;
     }
 
-    /// Chooses the limits on input and output.
-    pub(crate) fn set_authenticated(&mut self, is_authenticated: bool) {
-        self.is_authenticated = is_authenticated;
-        self.parser.set_unauthenticated(!is_authenticated);
+    /// Chooses the limits on input and output, and the counters, by what the client may do.
+    pub(crate) fn follow_grant(&mut self, grant: Option<&Grant>) {
+        self.is_authenticated = grant.is_some();
+        self.parser.set_unauthenticated(grant.is_none());
+        let tenant = grant.map(|grant| grant.namespace).filter(|it| *it != OPEN_NAMESPACE);
+        self.stats.set_tenant(&self.context.stats, tenant);
     }
 
     /// Whether the unsent replies are below the high water mark.

@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::join_all;
+use futures_util::{FutureExt, StreamExt};
 use neokv_resp::Reply;
+use prost::Message;
 use tokio::time::Instant;
 
 use crate::command::{Args, info};
 use crate::namespace::DATABASES;
-use crate::peers::rpc::Head;
+use crate::peers::rpc::{Head, Question, Response, TenantCounts};
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::remote::{Origin, RemoteLeader};
 use crate::server::routing::destination::descriptor_of;
@@ -19,7 +20,7 @@ use crate::server::routing::scope;
 use crate::server::spanning::waits;
 use crate::server::{Context, report};
 use crate::session::Session;
-use crate::state::facts::{Activity, Facts};
+use crate::state::facts::{Activity, Facts, TenantActivity};
 use crate::state::host::Host;
 
 /// How long INFO waits for another store, or for locks. Monitoring needs an answer most when stores
@@ -35,6 +36,9 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the INFO that starts the census of stored bytes waits for it.
 const FIRST_CENSUS: Duration = Duration::from_millis(100);
+
+/// The sections that show the counts of a tenant.
+const WITH_COUNTS: [&str; 4] = ["Persistence", "Stats", "Commandstats", "Errorstats"];
 
 /// The reply to the INFO in `args`.
 pub(crate) async fn reply(
@@ -68,8 +72,31 @@ pub(crate) async fn reply(
     if shows_keys && scope::is_whole(&context) {
         add_other_stores(link, session, &mut facts, &mut activity).await?;
     }
+    if let Some(tenant) = &mut activity.tenant
+        && context.proxy
+        && WITH_COUNTS.iter().any(|title| info::shows(title, args))
+    {
+        link.while_open(add_counts_elsewhere(&context, owner, tenant)).await?;
+    }
     let _meter = context.services.tenants().meter(owner);
-    Ok(info::reply(&*context, &facts, &activity, args))
+    Ok(info::reply(&*context, facts, activity, args))
+}
+
+/// Adds what the other stores have counted of a tenant. A proxy's reads hit, and its keys expire,
+/// on whichever store leads them.
+async fn add_counts_elsewhere(context: &Context, owner: u32, tenant: &mut TenantActivity) {
+    let peers = &context.services.peers;
+    let mut missing = context.topology.nodes().len().saturating_sub(1);
+    let answers = peers.answers(Question::TenantCounts(owner).into(), peers.up());
+    let answers: Vec<(u64, Response)> =
+        answers.take_until(tokio::time::sleep(TIMEOUT)).collect().await;
+    for (_, answer) in answers {
+        if let Some(counts) = answer.data().and_then(|it| TenantCounts::decode(it.clone()).ok()) {
+            tenant.counts.add_store(counts);
+            missing = missing.saturating_sub(1);
+        }
+    }
+    tenant.is_incomplete = missing > 0;
 }
 
 /// Collects the facts on a thread that may wait for the disk. `None` if that has stalled.

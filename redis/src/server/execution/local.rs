@@ -103,10 +103,7 @@ pub(crate) async fn session_outcome(
         _ if call.command.is(Role::SavesRdb) => {
             Box::pin(save::run(link, (call.command, args), may_block)).await?
         }
-        _ if call.command.is(Role::DiagnosesMemory) => {
-            let _meter = link.context.services.tenants().meter(session.namespace());
-            Ok(doctor::reply(&link.context))
-        }
+        _ if call.command.is(Role::DiagnosesMemory) => Ok(doctor::reply(&link.context)),
         _ if call.command.is(Role::CountsKeys) && !session.client.is_for_sentinel => {
             Ok(Box::pin(info::reply(link, session, args)).await?)
         }

@@ -267,6 +267,9 @@ impl RegionRead {
     #[inline]
     fn count(&self, context: &Context, args: &Args, lookups: &Lookups) {
         context.services.admin.keyspace.add(lookups);
+        if let Some(tenant) = context.services.tenants().tenant(self.namespace) {
+            context.stats.tenants.update(tenant, |it| it.count_lookups(lookups.counts()));
+        }
         let [hits, _] = lookups.counts();
         if context.services.maxmemory.has_limits()
             && hits > 0

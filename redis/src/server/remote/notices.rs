@@ -56,6 +56,10 @@ pub(super) async fn answer(context: &Context, question: Question) -> Option<Resp
         }
         Question::StoredBytes(slots) => exchange::answer(context, &slots)?,
         Question::PasswordHashes(_) => external::answer(&context.schema),
+        Question::TenantCounts(tenant) => {
+            let counts = context.stats.tenants.counts(tenant);
+            Response::Data(Data { bytes: counts.encode_to_vec().into() })
+        }
         Question::Leaders(_) => {
             let led = context.store.regions().into_iter().filter(|region| region.is_serving());
             // Role and term of one instant, so that a deposed leader never claims the next term.

@@ -126,7 +126,7 @@ async fn a_tenant_sees_and_changes_only_its_own_users() {
         ("GET k", "shop"),
         ("ACL WHOAMI", "ada"),
         ("CONFIG GET requirepass", "NOPERM only clients of the default namespace…"),
-        ("MONITOR", "NOPERM only…"),
+        ("SLOWLOG GET", "NOPERM only…"),
         ("AUTH ada s", WRONG),
         ("AUTH ada@shop r", WRONG),
         ("AUTH ada@x@shop s", WRONG),

@@ -76,7 +76,7 @@ async fn times_survive_a_split_and_a_failover_and_every_replica_is_purged() {
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let cleaners = [2, 3].map(|node| {
         let (store, pause) = (Arc::clone(&cluster.context(node).store), Duration::from_millis(5));
-        tokio::spawn(cleaner::run(store, pause, stopped.clone(), |_| {}))
+        tokio::spawn(cleaner::run(store, pause, stopped.clone(), |_, _| {}))
     });
     for store in 1..=3 {
         let engine = cluster.store(store).engine();

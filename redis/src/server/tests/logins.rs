@@ -33,7 +33,8 @@ async fn the_commands_after_a_failed_login_run_nowhere() {
         let mut owner = cluster.client(store).await;
         owner.ask(before).await;
         for failure in FAILURES {
-            let lines = [&[before, "SET k kept"], *failure, &["FLUSHALL", "RESET", "FLUSHALL"]];
+            let lines: [&[&str]; 3] =
+                [&[before, "SET k kept"], *failure, &["FLUSHALL", "RESET", "FLUSHALL"]];
             let replies = cluster.client(store).await.ask_all(&lines.concat()).await;
             assert_eq!(replies[replies.len() - 3..], [NOAUTH, "RESET", NOAUTH], "{failure:?}");
             owner.check(&[("GET k", "kept"), ("DEL k", "1")]).await;
