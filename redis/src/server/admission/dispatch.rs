@@ -142,7 +142,7 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
     }
     // A wrong number of arguments is refused before a missing password, as in Redis.
     command.check_arity(args).map_err(|error| refuse(error.to_string()))?;
-    if !session.is_authenticated() && !command.has(Flag::NoAuth) {
+    if !session.is_authenticated() && !is_for_anyone(command, session) {
         return Err(refuse(not_logged_in(state, session)));
     }
     if !is_available(command, session.namespace()) {
@@ -192,6 +192,13 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
         begun?;
     }
     Ok(Call { command, position })
+}
+
+/// Whether a client without a grant may run a command. One that was logged out in a transaction
+/// must leave that before it can log in.
+#[cold]
+fn is_for_anyone(command: &Command, session: &Session) -> bool {
+    command.has(Flag::NoAuth) || session.queue.is_some() && command.is(Role::DiscardsTransaction)
 }
 
 /// The reply to a client without a grant.

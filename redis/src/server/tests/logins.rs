@@ -58,6 +58,16 @@ async fn a_login_after_a_logout_keeps_the_database_only_in_its_namespace() {
 }
 
 #[tokio::test]
+async fn a_client_that_is_logged_out_in_a_transaction_can_discard_it() {
+    let (node, port, _dir) = standalone(1, &[]).await;
+    node.context().schema.learn([namespace(1, "shop", "blue")]);
+    let mut client = Client::connect(port).await;
+    client.check(&[("MULTI", "OK"), ("AUTH blue", "ERR Command 'auth' not allowed…")]).await;
+    client.check(&[("DISCARD", "OK"), ("DISCARD", NOAUTH), ("AUTH blue", "OK")]).await;
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_subscriber_whose_login_fails_is_disconnected() {
     let (node, port, _dir) = standalone(1, &[]).await;
     node.context().schema.learn([namespace(1, "shop", "blue")]);
