@@ -77,11 +77,14 @@ fn an_old_token_does_not_flush_the_default_namespace() {
 #[test]
 fn no_rule_pretends_to_remove_the_password_of_another_store() {
     let mut cluster = Scenario::with_meta(&[], &[]);
-    cluster.add_store(&["--requirepass=leaked"]).unwrap();
+    let guarded = cluster.add_store(&["--requirepass=leaked"]).unwrap();
     let is_refused = |line| cluster.reply(0, line).contains("the password of --requirepass");
     // This rule changes nothing while the store does not know the new one.
     until("the store asks the new one", || is_refused("ACL SETUSER default nopass"));
     assert!(is_refused("ACL SETUSER default resetpass >fresh"));
+    cluster.kill(guarded).unwrap();
+    let reply = cluster.reply(0, "ACL SETUSER default resetpass >fresh");
+    assert!(reply.starts_with("-TRYAGAIN nothing was changed"), "{reply}");
 }
 
 #[test]

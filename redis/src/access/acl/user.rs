@@ -125,6 +125,12 @@ impl User {
         !user.passwords.contains(&hash)
     }
 
+    /// Whether these rules may remove any password.
+    pub(crate) fn may_lose_password(rules: &[Bytes]) -> bool {
+        let names_one = |rule: &Bytes| matches!(rule.first(), Some(b'<' | b'!'));
+        rules.iter().any(names_one) || User::would_lose(PasswordHash::default(), rules)
+    }
+
     /// The hashes of its passwords.
     pub(crate) fn passwords(&self) -> &[PasswordHash] {
         &self.passwords

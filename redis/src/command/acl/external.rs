@@ -16,6 +16,10 @@ const OPTION_STAYS: &str = "ERR nothing was changed, because these rules would r
     of --requirepass; restart every server with a new password in that option, or create another \
     user with all rights and send ACL SETUSER default off";
 
+const STORES_MISSING: &str = "TRYAGAIN nothing was changed, because some stores did not tell \
+    whether these rules would remove the password of their --requirepass; start, upgrade or remove \
+    them, or create another user with all rights and send ACL SETUSER default off";
+
 /// Checks that rules for the user `default` of a namespace leave those passwords alone. The result
 /// asks the other stores, whose options may differ.
 pub(super) fn check_rules(
@@ -26,6 +30,7 @@ pub(super) fn check_rules(
     let token = host.schema().token(namespace);
     let mut hashes = host.schema().option_hashes();
     let peers = &host.services().peers;
+    let others = host.topology().nodes().len().saturating_sub(1);
     let asking = peers.ask_each(Question::PasswordHashes(Empty {}).into(), peers.up());
     async move {
         if token.is_some_and(|token| User::would_lose(token, &rules)) {
@@ -34,14 +39,19 @@ pub(super) fn check_rules(
                  namespace; replace it with neoctl namespace put {namespace} --new-token"
             )));
         }
-        if namespace != OPEN_NAMESPACE {
+        if namespace != OPEN_NAMESPACE || !User::may_lose_password(&rules) {
             return Ok(());
         }
-        for answer in asking.await.iter().filter_map(Response::data) {
+        let responses = asking.await;
+        let answers = Vec::from_iter(responses.iter().filter_map(Response::data));
+        for answer in &answers {
             hashes.extend_from_slice(answer.as_chunks().0);
         }
         if hashes.into_iter().any(|hash| User::would_lose(hash, &rules)) {
             return Err(CommandError::custom(OPTION_STAYS));
+        }
+        if answers.len() < others {
+            return Err(CommandError::custom(STORES_MISSING));
         }
         Ok(())
     }
