@@ -212,8 +212,8 @@ impl Live {
     /// How many write commands a server has run, if it tells.
     fn write_calls(&self, address: &str) -> Option<u64> {
         let statistics = self.open(address).ok()?.info("commandstats").ok()?;
-        if !statistics.contains("cmdstat_") {
-            // It has run at least our own INFO.
+        // It has run at least our own INFO. A tenant's proxy may lack the counts of some stores.
+        if !statistics.contains("cmdstat_") || statistics.contains("stats_incomplete:1") {
             return None;
         }
         let calls = statistics.lines().filter_map(|line| {

@@ -22,8 +22,8 @@ mod tenant;
 
 use neokv_resp::Reply;
 
-pub(crate) use self::sections::human;
 pub use self::sections::{InfoSource, SECTIONS, Section, render};
+pub(crate) use self::sections::{WITH_COUNTS, human};
 use super::declare::{SessionCx, commands, session};
 use super::{Args, Command, CommandResult, args};
 use crate::state::facts::{Activity, Facts};

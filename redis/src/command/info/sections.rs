@@ -63,6 +63,9 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "Keyspace", default: true, write: |_, _| {} },
 ];
 
+/// The titles of the sections that show the counts of a tenant.
+pub(crate) const WITH_COUNTS: [&str; 4] = ["Persistence", "Stats", "Commandstats", "Errorstats"];
+
 /// The text of the named sections, of the default ones if none is named.
 #[must_use]
 pub fn render(source: &InfoSource<'_>, names: &Args) -> String {
@@ -71,6 +74,7 @@ pub fn render(source: &InfoSource<'_>, names: &Args) -> String {
 
 /// As [`render`], with what clients are doing.
 pub(super) fn render_with(source: &InfoSource<'_>, activity: &Activity, names: &Args) -> String {
+    let is_incomplete = activity.tenant.as_ref().is_some_and(|tenant| tenant.is_incomplete);
     let mut lines = Lines(String::new());
     for section in SECTIONS {
         if section.is_chosen(names) {
@@ -80,6 +84,9 @@ pub(super) fn render_with(source: &InfoSource<'_>, activity: &Activity, names: &
             }
             (section.write)(source, &mut lines);
             add_activity(section.title, source.facts, activity, &mut lines);
+            if is_incomplete && WITH_COUNTS.contains(&section.title) {
+                lines.put("stats_incomplete", 1);
+            }
             constant::fields(section.title).for_each(|(name, value)| lines.put(name, value));
         }
     }
@@ -171,9 +178,6 @@ fn stats_activity(activity: &Activity, out: &mut Lines) {
     out.put("tracking_total_prefixes", activity.tracking.prefixes);
     for (what, count) in ["auth", "cmd", "key", "channel"].iter().zip(activity.denials) {
         out.put(&format!("acl_access_denied_{what}"), count);
-    }
-    if activity.tenant.as_ref().is_some_and(|tenant| tenant.is_incomplete) {
-        out.put("stats_incomplete", 1);
     }
 }
 

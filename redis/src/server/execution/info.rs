@@ -37,9 +37,6 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the INFO that starts the census of stored bytes waits for it.
 const FIRST_CENSUS: Duration = Duration::from_millis(100);
 
-/// The sections that show the counts of a tenant.
-const WITH_COUNTS: [&str; 4] = ["Persistence", "Stats", "Commandstats", "Errorstats"];
-
 /// The reply to the INFO in `args`.
 pub(crate) async fn reply(
     link: &Link,
@@ -74,7 +71,7 @@ pub(crate) async fn reply(
     }
     if let Some(tenant) = &mut activity.tenant
         && context.proxy
-        && WITH_COUNTS.iter().any(|title| info::shows(title, args))
+        && info::WITH_COUNTS.iter().any(|title| info::shows(title, args))
     {
         link.while_open(add_counts_elsewhere(&context, owner, tenant)).await?;
     }

@@ -82,7 +82,7 @@ async fn a_tenant_sees_its_own_counts_on_the_leader_and_through_a_proxy() {
     let mut operator = cluster.client(1).await;
     assert_eq!(fields(&mut operator, "INFO stats").await["keyspace_hits"], "9");
     cluster.network.cut(1, 2);
-    assert_eq!(fields(&mut blog, "INFO stats").await["stats_incomplete"], "1");
+    assert_eq!(fields(&mut blog, "INFO commandstats").await["stats_incomplete"], "1");
     cluster.network.heal_all();
     cluster.stop().await;
 }
