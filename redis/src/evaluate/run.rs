@@ -161,9 +161,7 @@ impl<'e> Run<'e> {
                 break;
             }
             self.aborted = None;
-            let mut keys = command.calls().flat_map(|(command, args)| keys(command.keys, args));
-            let slots = self.cx.descriptor.slots;
-            let is_here = slots == SlotRange::ALL || keys.all(|key| slots.contains(slot_of(key)));
+            let is_here = self.has_keys_of(command);
             if !is_here {
                 deferred_until = self.requesters.submission_end(index);
             }
@@ -219,6 +217,13 @@ impl<'e> Run<'e> {
         }
         self.evaluator.services.admin.keyspace.add(self.draft.lookups());
         outcomes
+    }
+
+    /// Whether all keys of a request are in this Region.
+    fn has_keys_of(&self, request: &LogCommand) -> bool {
+        let mut keys = request.calls().flat_map(|(command, args)| keys(command.keys, args));
+        let slots = self.cx.descriptor.slots;
+        slots == SlotRange::ALL || keys.all(|key| slots.contains(slot_of(key)))
     }
 
     /// Gives the next commands a new limit on their work, if the Region's writes wait for them.
