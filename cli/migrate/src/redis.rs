@@ -267,11 +267,14 @@ pub fn in_words(reply: &Value) -> String {
     }
 }
 
-/// Whether the error of an encoded command says something about its value, and not that the server
-/// has failed: the value has another type, or is too large for NeoKV's reply to DUMP.
-pub(crate) fn is_about_value(command: &[u8], why: &str) -> bool {
-    let is_dump = command.starts_with(b"*2\r\n$4\r\nDUMP\r\n");
-    why.starts_with("WRONGTYPE") || (is_dump && why == CommandError::LimitExceeded.to_string())
+/// Whether the error of a read says something about its value, and not that the server has failed.
+pub(crate) fn is_about_value(why: &str) -> bool {
+    why.starts_with("WRONGTYPE") || is_too_large(why)
+}
+
+/// Whether an error says that the result of a read does not fit into a reply of NeoKV.
+pub(crate) fn is_too_large(why: &str) -> bool {
+    why == CommandError::LimitExceeded.to_string()
 }
 
 /// The elements of a reply; none unless it is an array.

@@ -8,10 +8,12 @@ use neokv_resp::client::Value;
 use super::sides::{Difference, Request, Rules, Side, Sides, bytes, horizon_ms, unsigned};
 use crate::error::MigrateError;
 use crate::live::scan_page;
-use crate::redis::items;
+use crate::redis::{is_too_large, items};
 
 const PAGE_BYTES: u64 = 1 << 20;
 const MAX_PAGE_ELEMENTS: u64 = 2048;
+/// By how much pages shrink after one has not fitted into a reply.
+const SHRINK_FACTOR: u64 = 16;
 
 /// What HPEXPIRETIME says of a field that does not expire.
 const NO_EXPIRY: i64 = -1;
@@ -26,11 +28,38 @@ pub(super) struct Pages<'p, S> {
     pub key: &'p [u8],
     /// The estimate of MEMORY USAGE.
     pub bytes: u64,
+    pub attempt: Attempt,
+}
+
+/// What one pass over the pages has met.
+#[derive(Default)]
+pub(super) struct Attempt {
+    /// The elements per page.
+    step: u64,
+    /// A read was refused for its size, so the result of the pass means nothing.
+    has_overflowed: bool,
 }
 
 impl<S: Sides> Pages<'_, S> {
     /// How the key differs, if it does.
     pub(super) fn compare(&mut self) -> Result<Option<Difference>, S::Error> {
+        loop {
+            let difference = self.compare_once()?;
+            let attempt = std::mem::take(&mut self.attempt);
+            if !attempt.has_overflowed {
+                return Ok(difference);
+            }
+            if attempt.step <= 1 {
+                let what = format!("compare the key {}", show::quoted(self.key));
+                let why = "it is larger than a reply; raise --client-output-buffer-limit";
+                return Err(MigrateError::local(what, why).into());
+            }
+            // The estimate only samples, and the elements of one page may be far above the mean.
+            self.bytes = self.bytes.max(PAGE_BYTES).saturating_mul(SHRINK_FACTOR);
+        }
+    }
+
+    fn compare_once(&mut self) -> Result<Option<Difference>, S::Error> {
         let kinds = self.both("TYPE", &[])?;
         let expiries = self.both("PEXPIRETIME", &[])?;
         let [their_expiry, our_expiry] = expiries.each_ref().map(unsigned);
@@ -61,9 +90,8 @@ impl<S: Sides> Pages<'_, S> {
             _ if let Some(opaque) = opaque.filter(|_| theirs == ours) => self.opaque(opaque),
             // A document has no pages.
             _ if theirs == ours => {
-                let what = format!("compare the key {}", show::quoted(self.key));
-                let why = "it is larger than a reply; raise --client-output-buffer-limit";
-                return Err(MigrateError::local(what, why).into());
+                self.attempt.has_overflowed = true;
+                Ok(false)
             }
             _ => return Ok(Some(Difference::Type)),
         };
@@ -87,13 +115,20 @@ impl<S: Sides> Pages<'_, S> {
 
     fn both(&mut self, name: &str, rest: &[&[u8]]) -> Result<[Value; 2], S::Error> {
         let replies = self.sides.both(self.database, &[Request::new(name, self.key, rest)])?;
-        Ok(replies.map(only))
+        Ok(replies.map(|replies| self.only(replies)))
+    }
+
+    /// The reply to a single read.
+    fn only(&mut self, replies: Vec<Value>) -> Value {
+        let reply = replies.into_iter().next().unwrap_or(Value::Nil);
+        self.attempt.has_overflowed |= matches!(&reply, Value::Error(why) if is_too_large(why));
+        reply
     }
 
     fn target(&mut self, name: &str, rest: &[&[u8]]) -> Result<Value, S::Error> {
-        self.sides
-            .read(Side::Target, self.database, &[Request::new(name, self.key, rest)])
-            .map(only)
+        let request = [Request::new(name, self.key, rest)];
+        let replies = self.sides.read(Side::Target, self.database, &request)?;
+        Ok(self.only(replies))
     }
 
     /// The length and the elements per page, if both sides have the same length.
@@ -103,14 +138,16 @@ impl<S: Sides> Pages<'_, S> {
         Ok(length.map(|length| (length, self.step(length, most))))
     }
 
-    fn step(&self, length: u64, most: u64) -> u64 {
-        (length / (self.bytes / PAGE_BYTES).max(1)).clamp(1, most)
+    fn step(&mut self, length: u64, most: u64) -> u64 {
+        self.attempt.step = (length / (self.bytes / PAGE_BYTES).max(1)).clamp(1, most);
+        self.attempt.step
     }
 
     /// An opaque value has no pages. Of one that is too large for a reply, the counts are compared.
     fn opaque(&mut self, opaque: &Opaque) -> Result<bool, S::Error> {
         let mut replies = self.both("DUMP", &[])?;
         if replies.iter().any(Value::is_error) {
+            self.attempt.has_overflowed = false;
             replies = self.both(opaque.info_command, &[])?;
         }
         let [theirs, ours] = replies;
@@ -151,7 +188,7 @@ impl<S: Sides> Pages<'_, S> {
             let rest = [cursor.as_bytes(), b"COUNT", count.as_bytes()];
             let request = [Request::new(scan, self.key, &rest)];
             let page = self.sides.read(side, self.database, &request);
-            let Some((next, words)) = scan_page(&only(page?)) else { return Ok(false) };
+            let Some((next, words)) = scan_page(&self.only(page?)) else { return Ok(false) };
             let words: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
             if !words.is_empty() && !is_equal(self, &words)? {
                 return Ok(false);
@@ -276,7 +313,8 @@ impl<S: Sides> Pages<'_, S> {
 
     fn info(&mut self, subject: &str) -> Result<[Value; 2], S::Error> {
         let words = vec![b"XINFO", subject.as_bytes(), self.key];
-        Ok(self.sides.both(self.database, &[Request { key: self.key, words }])?.map(only))
+        let replies = self.sides.both(self.database, &[Request { key: self.key, words }])?;
+        Ok(replies.map(|replies| self.only(replies)))
     }
 
     /// Whether a group has the same pending entries, with the same consumers.
@@ -305,8 +343,4 @@ fn is_expiring(expire_ms: Option<u64>) -> bool {
 fn field<'r>(reply: &'r Value, name: &str) -> Option<&'r Value> {
     let mut pairs = items(reply).as_chunks::<2>().0.iter();
     pairs.find(|[it, _]| it.as_text() == Some(name)).map(|[_, value]| value)
-}
-
-fn only(replies: Vec<Value>) -> Value {
-    replies.into_iter().next().unwrap_or(Value::Nil)
 }

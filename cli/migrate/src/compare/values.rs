@@ -5,7 +5,7 @@ use neokv_resp::client::Value;
 
 use super::digest::{self, Content};
 use super::json::{self, Likeness};
-use super::pages::Pages;
+use super::pages::{Attempt, Pages};
 use super::sides::{Difference, Request, Rules, Side, Sides, bytes, horizon_ms, unsigned};
 use crate::error::MigrateError;
 use crate::loader::Failure;
@@ -49,8 +49,9 @@ impl<S: Sides> Values<'_, S> {
     }
 
     fn compare_in_pages(&mut self, key: &[u8], bytes: u64) -> Result<Option<Difference>, S::Error> {
-        Pages { sides: &mut *self.sides, rules: self.rules, database: self.database, key, bytes }
-            .compare()
+        let sides = &mut *self.sides;
+        let attempt = Attempt::default();
+        Pages { sides, rules: self.rules, database: self.database, key, bytes, attempt }.compare()
     }
 
     fn compare_whole<'k>(&mut self, keys: &[&'k [u8]]) -> Result<Differences<'k>, S::Error> {

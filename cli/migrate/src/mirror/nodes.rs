@@ -252,22 +252,19 @@ impl<'a> Nodes<'a> {
         database: u64,
         requests: impl IntoIterator<Item = Request>,
     ) -> Result<Vec<Value>> {
-        let requests = Vec::from_iter(requests);
-        let mut output = BTreeMap::<usize, Vec<u8>>::new();
-        for Request(slot, bytes) in &requests {
-            output.entry(self.owner(*slot)).or_default().extend_from_slice(bytes);
+        let (mut masters, mut output) = (Vec::new(), BTreeMap::<usize, Vec<u8>>::new());
+        for Request(slot, bytes) in requests {
+            masters.push(self.owner(slot));
+            output.entry(self.owner(slot)).or_default().extend_from_slice(&bytes);
         }
         for (master, bytes) in output {
             self.connection((master, 0), database)?.send_encoded(&bytes)?;
         }
-        let reply = |Request(slot, bytes)| {
-            let master = self.owner(slot);
-            match self.connection((master, 0), database)?.reply()? {
-                Value::Error(why) if is_about_value(&bytes, &why) => Ok(Value::Error(why)),
-                reply => checked(&self.place, reply, || format!("database {database}")),
-            }
+        let reply = |master| match self.connection((master, 0), database)?.reply()? {
+            Value::Error(why) if is_about_value(&why) => Ok(Value::Error(why)),
+            reply => checked(&self.place, reply, || format!("database {database}")),
         };
-        requests.into_iter().map(reply).collect()
+        masters.into_iter().map(reply).collect()
     }
 
     /// The databases that may have keys.

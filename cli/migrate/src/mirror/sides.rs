@@ -16,6 +16,7 @@ use super::nodes;
 use super::origin::each_key;
 use crate::compare::sides::{KEY_BYTES, Key, MAX_WRITTEN_BYTES, Request, Rules, Side, Sides};
 use crate::compare::{BATCH_KEYS, Comparison};
+use crate::redis::is_about_value;
 
 /// The least time for which a scan goes on between two rounds.
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
@@ -133,7 +134,7 @@ impl Export<'_, '_, '_> {
         let decoded = replies.into_iter().zip(requests).map(|(reply, request)| {
             let is_dump = request.words.first().is_some_and(|name| *name == b"DUMP");
             let why = match decode(&mut BytesMut::from(&reply[..])) {
-                Ok(Some(Value::Error(why))) if !is_dump && !why.starts_with("WRONGTYPE") => why,
+                Ok(Some(Value::Error(why))) if !is_dump && !is_about_value(&why) => why,
                 Ok(Some(reply)) => return Ok(reply),
                 _ => "the reply is malformed".to_owned(),
             };

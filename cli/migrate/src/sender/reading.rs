@@ -64,12 +64,11 @@ impl Sender<'_> {
             let leader = redis::moved(&reply);
             leader.map_or(Ok(()), |leader| stores.redirect(command.slot, leader))?;
             let is_moved = leader.is_some();
-            let sent = batch.bytes.get(command.bytes.clone()).unwrap_or_default();
             match reply {
                 Value::Error(why) if is_moved || TEMPORARY.iter().any(|it| why.starts_with(it)) => {
                     failure = Some(why);
                 }
-                Value::Error(why) if !redis::is_about_value(sent, &why) => {
+                Value::Error(why) if !redis::is_about_value(&why) => {
                     return Err(MigrateError::Failed {
                         code: ErrorKind::Redis,
                         what: "failed to read a key of the target",
