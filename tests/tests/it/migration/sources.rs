@@ -159,17 +159,20 @@ fn a_copy_that_may_lack_writes_is_no_success_unless_that_is_allowed() {
 }
 
 #[test]
-fn an_append_only_file_that_grows_is_noted() {
+fn an_append_only_file_that_grows_fails_the_import() {
     let (server, mut file) = (neokv(&[]), tempfile::NamedTempFile::new().unwrap());
     let (path, write) = (file.path().display().to_string(), b"*2\r\n$4\r\nINCR\r\n$1\r\na\r\n");
     file.write_all(write).unwrap();
     let mut target = server.connect().unwrap();
     run_all(&mut target, &["CLIENT PAUSE 600000 WRITE"]);
     std::thread::scope(|scope| {
-        let import = scope.spawn(|| succeed(&server, &["import", &path, "-w"]).1);
+        let import = scope.spawn(|| neoctl(&server, &["import", &path, "-w"]).output().unwrap());
         until("the import", || ask(&mut target, "INFO clients").contains("blocked_clients:1"));
         file.write_all(write).unwrap();
         run_all(&mut target, &["CLIENT UNPAUSE"]);
-        assert!(import.join().unwrap().contains("lacks the writes after byte 21"));
+        let output = import.join().unwrap();
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(5), "{said}");
+        assert!(said.contains("has got writes after byte 21"), "{said}");
     });
 }
