@@ -83,7 +83,9 @@ impl<M: StateMachine> Store<M> {
     /// the same, so all replicas begin alike and no replica is special.
     ///
     /// Only the other stores can tell a first start from an emptied directory. So the replica votes
-    /// once each other voter's store has checked this one, now or for an earlier Region.
+    /// once each other voter's store has checked this one, now or for an earlier Region. A lone
+    /// voter waits for nobody, so call this only when the Region is new: if it has grown onto
+    /// stores that cannot be reached now, there would be two of it.
     ///
     /// # Errors
     ///
@@ -107,6 +109,7 @@ impl<M: StateMachine> Store<M> {
         let peer = mine.ok_or_else(|| refuse("the Region has no peer on this store"))?.id;
         let replica = Replica { peer, state: ReplicaState::Member, epoch: descriptor.epoch };
         let work = async move {
+            store.ask_other_stores(&descriptor).await;
             let awaited = store.await_voters(&descriptor).await?;
             let new = Recorded { region, replica, descriptor: Some(descriptor) };
             let created = store.create(new).await?;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   open        records the run; a directory that was found stale does not open
-//!   bootstrap   awaits the other voters, and greets them
+//!   bootstrap   asks all stores that can be reached; awaits the other voters, and greets them
 //!   run         greets the stores of all Regions; once stale, stops every Region
 //! ```
 
@@ -92,6 +92,17 @@ impl<M: StateMachine> Inner<M> {
     pub(super) fn refuse_if_stale(&self) -> Result<(), StoreError> {
         let why = self.greeter.get().and_then(|greeter| greeter.fence.stale());
         why.map_or(Ok(()), |why| Err(StoreError::Stale { why }))
+    }
+
+    /// Before a store's first Region is bootstrapped: asks the stores that are not in it whether
+    /// they know an earlier directory. The Region may have grown onto them since it began.
+    pub(super) async fn ask_other_stores(&self, region: &Descriptor) {
+        let Some(greeter) = self.greeter.get() else { return };
+        if self.directory.all().is_empty() {
+            let mut stores = BTreeSet::from_iter(self.transport.stores());
+            stores.retain(|store| region.peers.iter().all(|peer| peer.store != *store));
+            greeter.check_with(&stores).await;
+        }
     }
 
     /// Before a Region is bootstrapped: awaits those of its voters that share no Region with this

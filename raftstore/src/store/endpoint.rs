@@ -109,6 +109,8 @@ impl<M: StateMachine> Endpoint for Inner<M> {
             return Box::pin(unconstrained(async move { handler.handle(&region, message).await }));
         }
         let (directory, engine) = (Arc::clone(&self.directory), self.engine.clone());
+        let greeter = self.greeter.get().filter(|_| message.kind == MessageKind::SnapshotEnd);
+        let greeter = greeter.cloned();
         let work = async move {
             let region = addressee(&directory, &engine, &message).await;
             let region = region.ok_or_else(|| TransportError::Refused {
@@ -118,7 +120,12 @@ impl<M: StateMachine> Endpoint for Inner<M> {
                     message.to, message.region
                 ),
             })?;
-            handler.handle(&region, message).await
+            let answer = handler.handle(&region, message).await;
+            // A new replica and its peers know each other's directories before it can be a voter.
+            if let Some(greeter) = greeter {
+                greeter.greet_unknown(directory.stores()).await;
+            }
+            answer
         };
         let handled = self.handle.spawn(work);
         Box::pin(async move { handled.await.unwrap_or_else(|error| Err(refused(store, &error))) })

@@ -53,6 +53,25 @@ impl Greeter {
         join_all(stores.iter().map(|store| self.greet(*store, self.fence.greeting(*store)))).await;
     }
 
+    /// Greets those of these stores that have left no mark here, so that both sides have one.
+    pub(crate) async fn greet_unknown(&self, mut stores: BTreeSet<u64>) {
+        stores.remove(&self.store);
+        for known in self.fence.witnessed() {
+            stores.remove(&known.store);
+        }
+        self.greet_all(&stores).await;
+    }
+
+    /// Asks these stores whether this one's directory is stale. Their answers vouch for nothing.
+    pub(crate) async fn check_with(&self, stores: &BTreeSet<u64>) {
+        let check = |store: u64| async move {
+            if let Ok(answer) = self.ask(store, &self.fence.greeting(store)).await {
+                self.fence.check_own(self.store, store, &answer);
+            }
+        };
+        join_all(stores.iter().copied().map(check)).await;
+    }
+
     /// Greets a store. Its answer vouches for this one, or finds it stale.
     async fn greet(&self, store: u64, greeting: Greeting) {
         let answer = match self.ask(store, &greeting).await {
@@ -62,10 +81,12 @@ impl Greeter {
         let was_awaited = self.fence.awaits(store);
         self.fence.check_own(self.store, store, &answer);
         // A stale store learns of it from the mark in the next greeting.
-        let _rejected = self.fence.witness(store, &answer).map(drop);
+        let unsaved = self.fence.witness(store, &answer).ok().flatten();
         self.fence.vouched_by(store);
-        if was_awaited {
-            // If it fails, the periodic save reports that, and tries again.
+        // The periodic save reports a failure, and tries again.
+        if let Some(run) = unsaved {
+            let _failed = self.write(move |fence| fence.save_run(&run)).await;
+        } else if was_awaited {
             let _failed = self.write(Fence::save).await;
         }
     }

@@ -106,6 +106,10 @@ impl Transport for Sender {
             answer
         })
     }
+
+    fn stores(&self) -> Vec<u64> {
+        self.links.lock().stores.keys().copied().collect()
+    }
 }
 
 /// Whether the link leads from the one store to the other. If not, `store` cannot be reached;

@@ -228,6 +228,12 @@ pub trait Transport: Send + Sync + 'static {
         watch::channel(false).1
     }
 
+    /// The stores that it could reach, if it has a list of them. A new store asks them whether they
+    /// know an earlier directory of it.
+    fn stores(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
     /// The stores that it is connected to, by id.
     fn connections(&self) -> Vec<Connected> {
         Vec::new()

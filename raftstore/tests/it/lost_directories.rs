@@ -220,3 +220,31 @@ async fn an_emptied_store_that_is_trusted_catches_up() {
         node.close().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_that_has_grown_from_one_voter_is_not_bootstrapped_again() {
+    let network = LocalTransport::new();
+    let first = start(&network, 1, tempdir().unwrap()).await;
+    let region = first.store.bootstrap(region_on(&[1])).await.unwrap();
+    region.wait_serving().await.unwrap();
+    let mut nodes = Vec::new();
+    for id in [2, 3] {
+        let node = start(&network, id, tempdir().unwrap()).await;
+        node.store.create_empty(1, id).await.unwrap();
+        let learner = Peer { id, store: id, role: PeerRole::Learner };
+        region.add_learner(region.descriptor().epoch, learner).await.unwrap();
+        nodes.push(node);
+    }
+    region.change_voters(region.descriptor().epoch, BTreeSet::from([1, 2, 3])).await.unwrap();
+    drop(region);
+    first.close().await;
+
+    let emptied = start(&network, 1, tempdir().unwrap()).await;
+    let refused = emptied.store.bootstrap(region_on(&[1])).await;
+    assert!(matches!(refused, Err(StoreError::Stale { .. })), "{refused:?}");
+    assert!(emptied.store.regions().is_empty());
+    nodes.push(emptied);
+    for node in nodes {
+        node.close().await;
+    }
+}

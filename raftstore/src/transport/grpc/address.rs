@@ -11,6 +11,11 @@ use parking_lot::Mutex;
 pub trait Addresses: Send + Sync + 'static {
     /// Where a store listens for others, as `host:port`; `None` if that is not known.
     fn address(&self, store: u64) -> Option<String>;
+
+    /// The stores whose addresses are known, if they can be listed.
+    fn stores(&self) -> Vec<u64> {
+        Vec::new()
+    }
 }
 
 /// Addresses that are set by hand. Clones share them.
@@ -37,5 +42,9 @@ impl AddressTable {
 impl Addresses for AddressTable {
     fn address(&self, store: u64) -> Option<String> {
         self.0.lock().get(&store).cloned()
+    }
+
+    fn stores(&self) -> Vec<u64> {
+        self.0.lock().keys().copied().collect()
     }
 }

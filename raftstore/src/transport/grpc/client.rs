@@ -148,6 +148,10 @@ impl Transport for GrpcTransport {
         self.queue(store, Lane::Control).watch_lost()
     }
 
+    fn stores(&self) -> Vec<u64> {
+        self.0.common.addresses.stores()
+    }
+
     fn connections(&self) -> Vec<Connected> {
         let mut stores: Vec<Connected> = Vec::new();
         for lane in self.0.lanes.lock().queues.values().filter_map(Queue::connected) {
