@@ -8,7 +8,7 @@ use std::path::Path;
 
 use neokv_encoding::family::Family;
 use neokv_engine::permissions::{KeepOwner, restrict_umask};
-use neokv_engine::{Engine, EngineError, KeyRange, Options};
+use neokv_engine::{Engine, EngineError, KeyRange, Options, identity};
 use neokv_inspect::online::{Maintenance, Session};
 use neokv_inspect::storage::storage;
 use neokv_inspect::{InspectError, Source};
@@ -136,7 +136,10 @@ pub(super) fn claim(dir: &Path, _: &WriteToken) -> Result<(KeepOwner, Engine), C
         EngineError::Locked { .. } => in_use(dir),
         source => InspectError::Open { place: dir.display().to_string(), source }.into(),
     })?;
-    engine.collect_orphans();
+    // Only a server's directory has an identity. Another program's rows may look like orphans.
+    if identity::read(&engine).is_ok_and(|found| found.is_some()) {
+        engine.collect_orphans();
+    }
     Ok((owner, engine))
 }
 
