@@ -49,6 +49,8 @@ const STALE: &str = "start with this store's most recent directory, or with an e
 const CLOCK_JUMP: &str = "correct the system clock; if it is already correct, start once with \
     --trust-clock, which also rewinds Region clocks that ran ahead";
 
+const CHECK_META: &str = "check that --meta points to the right cluster, and see neoctl store list";
+
 const SOCKET_PATH: &str =
     "set --unixsocket to an unused path of at most 107 bytes, in a writable directory";
 
@@ -297,9 +299,7 @@ impl NodeError {
             | NodeError::Crashed(_) => {
                 "keep a copy of the directory, then restart with --log-level debug for details"
             }
-            NodeError::Cluster { .. } => {
-                "check that --meta points to the right cluster, and see neoctl store list"
-            }
+            NodeError::Cluster { .. } => CHECK_META,
             NodeError::Address { option: "advertise", .. } => {
                 "set --advertise HOST:PORT to the address that clients use to reach this store"
             }

@@ -137,6 +137,17 @@ fn field<'a>(first: u8, from: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(content)
 }
 
+/// How many positions of its entry a command takes.
+pub(super) fn positions(item: &Item) -> u64 {
+    match item {
+        Item::Other(command) if let Some(Kind::Transaction(transaction)) = &command.kind => {
+            transaction.statements.len().max(1) as u64
+        }
+        Item::Client { found: Some(command), words, .. } => command.positions(words.len()),
+        _ => 1,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use neokv_encoding::proto::{ClientCommand, PurgeExpired};

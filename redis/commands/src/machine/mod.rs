@@ -78,7 +78,7 @@ use neokv_resp::Reply;
 pub use self::bounds::Bounds;
 use self::bounds::ENTRY_STEPS;
 use self::call::{Call, check_write, client_of, command_of, write_command};
-use self::decoded::{Decoded, Item};
+use self::decoded::{Decoded, Item, positions};
 pub use self::draft::{Draft, Mark};
 pub use self::purge::{PurgeCounts, Purged};
 pub use self::ranges::{has_committed_record, key_ranges};
@@ -477,17 +477,6 @@ impl EntryContext {
                 })
             }
         }
-    }
-}
-
-/// How many positions of its entry a command takes.
-fn positions(item: &Item) -> u64 {
-    match item {
-        Item::Other(command) if let Some(Kind::Transaction(transaction)) = &command.kind => {
-            transaction.statements.len().max(1) as u64
-        }
-        Item::Client { found: Some(command), words, .. } => command.positions(words.len()),
-        _ => 1,
     }
 }
 
