@@ -30,6 +30,7 @@
 //! | | reads and messages among forwarded writes; an entry of an old epoch has no effect at all |
 //! | | Bloom filters, limits on stored bytes, and eviction |
 //! | 10 | typed forms of the requests of tools, and of the conflict of a search |
+//! | | a limit on the work of writes that only read, and the payloads of Redis 8.10 |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;

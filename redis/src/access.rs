@@ -4,7 +4,8 @@
 //!
 //! | module | what it is |
 //! | --- | --- |
-//! | [`password`], [`acl`] | secrets; users, and what their rules allow |
+//! | [`acl`] | users, and what their rules allow |
+//! | [`password`] | the secrets of options |
 //! | [`databases`] | where each database of a namespace is stored |
 //! | [`quota`] | how many commands, bytes and seconds a namespace may use |
 //! | [`schema`] | the namespaces, and which one a login opens |

@@ -54,9 +54,9 @@ pub fn raise(draft: &mut Draft<'_>, to: u32, obstacles: &[String]) -> Result<(),
     Ok(())
 }
 
-/// Like [`raise`], to [`level::FLOOR`]. A cluster from before [`level::AUTOMATIC_SPLIT_SIZE`] without
-/// a split size keeps `split_size`, which it has had so far: the automatic size would merge its
-/// Regions, and an upgrade should move no data.
+/// Like [`raise`], to [`level::FLOOR`]. A cluster from before [`level::AUTOMATIC_SPLIT_SIZE`]
+/// without a split size keeps `split_size`, which it has had so far: the automatic size would merge
+/// its Regions, and an upgrade should move no data.
 ///
 /// # Errors
 ///

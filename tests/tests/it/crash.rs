@@ -22,8 +22,8 @@ fn nothing_acknowledged_is_lost_and_nothing_happens_by_halves() {
 fn a_kill_within_a_pipeline_of_large_effects_leaves_its_beginning() {
     const SETS: i64 = 16;
     const BYTES: usize = 4 << 20;
-    // The pipeline fills the row cache, so its later entries wait for write-behind. With the default
-    // timeout, flow control would answer them BUSY on a slow disk.
+    // The pipeline fills the row cache, so its later entries wait for write-behind. With the
+    // default timeout, flow control would answer them BUSY on a slow disk.
     let mut server = neokv(&["--write-timeout=1h"]);
     let mut c = server.connect().unwrap();
     assert_eq!(number(&mut c, &format!("SADD large {}", "m".repeat(BYTES))), 1);
