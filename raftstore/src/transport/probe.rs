@@ -76,11 +76,11 @@ mod tests {
 
     #[test]
     fn an_answer_has_these_bytes_and_may_grow() {
-        let bytes = b"\x01\0\0\0\0\0\0\0\x09\0\0\0\x09\0\0\0\x02\x01\0\0\0\0\x01\x02";
+        let bytes = b"\x01\0\0\0\0\0\0\0\x09\0\0\0\x0a\0\0\0\x02\x01\0\0\0\0\x01\x02";
         let shortage = Shortage::Critical;
         assert_eq!(answer_out(Bytes::new(), 9, 2, shortage, None), bytes[..]);
         let (now_ms, status) = answer_in([&bytes[..], b"more"].concat().into()).unwrap();
-        let earlier = PeerStatus { max_level: 9, ..PeerStatus::default() };
+        let earlier = PeerStatus { max_level: 10, ..PeerStatus::default() };
         assert_eq!((now_ms, status), (9, PeerStatus { shortage, ..earlier.clone() }));
         assert_eq!(answer_in(bytes[..bytes.len() - 1].into()).unwrap().1, earlier);
     }

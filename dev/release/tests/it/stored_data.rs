@@ -118,7 +118,12 @@ fn bytes_of(value: &Value) -> usize {
 /// The server measures the keys and values within 10%.
 fn check_stored_bytes(mut call: impl FnMut(&[&str]) -> Reply, expected: &Value) {
     let keys = expected["keys"].as_object().unwrap();
-    let wanted: usize = keys.iter().map(|(key, it)| key.len() + bytes_of(&it["value"])).sum();
+    let mut wanted: usize = keys.iter().map(|(key, it)| key.len() + bytes_of(&it["value"])).sum();
+    // The sample has only the answers of a Bloom filter, not its bits.
+    for (key, _) in keys.iter().filter(|(_, it)| it["type"] == "MBbloom--") {
+        let size = nested(&call(&["BF.INFO", key, "SIZE"]));
+        wanted += usize::try_from(size[0].as_u64().unwrap()).unwrap();
+    }
     let info = until("the keys are measured", || {
         let info = text(&call(&["INFO", "memory"]));
         Ok(info.contains("stored_bytes_complete:1").then_some(info))

@@ -113,7 +113,9 @@ async fn frames_hold_what_waits_up_to_their_bounds() {
     while let Some(frame) = queue.next_frame(connection).now_or_never() {
         frames.push(frame.unwrap().iter().map(|call| call.body.len()).collect::<Vec<_>>());
     }
-    let expected: [&[usize]; 5] = [&[10, 10, 10], &[10, 100], &[100, 100], &[900], &[1]];
+    // The call of 900 bytes leaves in three pieces.
+    let expected: [&[usize]; 7] =
+        [&[10, 10, 10], &[10, 100], &[100, 100], &[328], &[328], &[244], &[1]];
     assert_eq!(frames, expected);
     // The connection ends: its calls have failed, and it gets no other.
     queue.down(queue.unreachable("cut"));
