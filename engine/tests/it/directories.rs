@@ -53,7 +53,7 @@ fn another_format_is_refused() {
     for result in [Engine::open(dir.path(), &options()), Engine::open_read_only(dir.path())] {
         let error = result.unwrap_err();
         assert!(
-            matches!(error, EngineError::FormatVersion { found: 99, supported: 9, .. }),
+            matches!(error, EngineError::FormatVersion { found: 99, supported: 10, .. }),
             "{error}"
         );
     }
@@ -97,7 +97,10 @@ fn the_identity_record_is_written_once_and_compared() {
     put(&engine, Family::Default, IDENTITY, &Identity { format_version: 99, ..expected }.encode());
     drop(engine);
     let error = Engine::open(dir.path(), &options()).unwrap_err();
-    assert!(matches!(error, EngineError::FormatVersion { found: 99, supported: 9, .. }), "{error}");
+    assert!(
+        matches!(error, EngineError::FormatVersion { found: 99, supported: 10, .. }),
+        "{error}"
+    );
 }
 
 #[test]

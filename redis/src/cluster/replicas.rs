@@ -27,7 +27,8 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_others_wait_for_the_first_peer_and_then_elect_without_it() {
-        let cluster = Cluster::open(2, Wires::Local, false).await;
+        // No meta server vouches for these directories, so they would also wait for store 3 to.
+        let cluster = Cluster::open_with(2, Wires::Local, false, &["--trust-directory"]).await;
         let peer = |store| Peer { id: 70 + store, store, role: PeerRole::Voter };
         let (peers, state) = ([3, 1, 2].map(peer).into(), RegionState::Normal);
         let epoch = Epoch { version: 1, conf_ver: 1 };

@@ -40,6 +40,7 @@ pub(super) fn store_config(
         clock: directory.clock.clone(),
         level: directory.level.clone(),
         fence,
+        trust_directory: config.trust_directory,
         monitor,
         stands_alone,
         raft_threads: if is_one_enough { 1 } else { resources.raft_threads },
