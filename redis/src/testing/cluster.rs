@@ -208,10 +208,11 @@ impl Cluster {
 
 /// The settings of a node. `neokv` lacks the options that only a cluster has, so they are set here.
 fn store_settings(dir: &TempDir, options: &[&str]) -> Settings {
-    let (whole, others): (Vec<&str>, Vec<&str>) =
-        options.iter().partition(|option| **option == "--whole-keyspace");
+    let is_of_store = |option: &&str| ["--whole-keyspace", "--trust-directory"].contains(option);
+    let others = Vec::from_iter(options.iter().copied().filter(|option| !is_of_store(option)));
     let mut settings = settings(dir, &others);
-    settings.config.whole_keyspace = !whole.is_empty();
+    settings.config.whole_keyspace = options.contains(&"--whole-keyspace");
+    settings.config.trust_directory = options.contains(&"--trust-directory");
     settings
 }
 
