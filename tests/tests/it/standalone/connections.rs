@@ -366,8 +366,8 @@ fn a_killed_connection_runs_no_further_command() {
         Value::Integer(n) => n,
         unexpected => panic!("{unexpected:?}"),
     };
-    // The read makes each write an entry of its own, so the pipeline takes a while.
-    one.send_lines(&["INCR n", "GET n"].repeat(20_000)).unwrap();
+    // A command about the connection makes each write an entry of its own, which a read would not.
+    one.send_lines(&["INCR n", "CLIENT ID"].repeat(20_000)).unwrap();
     while counted(&mut other) == 0 {}
     let kill = format!("CLIENT KILL ID {id}");
     assert_eq!(other.words(&kill).unwrap(), Value::Integer(1));
