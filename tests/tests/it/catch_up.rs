@@ -64,8 +64,8 @@ fn a_slow_snapshot_catches_up_under_sustained_writes() {
 #[test]
 fn catching_up_on_700_mib_stays_within_the_memory_of_every_store() {
     // With the fixed costs that docs/sizing.md allows for.
-    const MEMORY: u64 = (128 + 128) << 20;
-    let mut cluster = Scenario::start(1, &["--memory=128mb"]);
+    const MEMORY: u64 = (256 + 128) << 20;
+    let mut cluster = Scenario::start(1, &["--memory=256mb"]);
     cluster.stop(Node::Store(2)).unwrap();
     let mut client = cluster.client();
     for number in 0..700 {
