@@ -154,8 +154,17 @@ fn indexing_counts_against_the_quota_of_a_tenant_of_a_cluster() {
         check(other, &[(&format!("HSET k{count} t x"), "1")]);
         check(other, &[("FT.SEARCH own @t:{x} LIMIT 0 0", &format!("[{count}]"))]);
     }
-    // The indexer leaves the tenant some of its time, with which it can end the work.
-    insist(shop, "FLUSHALL");
+    // The indexer leaves the tenant some of its time, with which it can end the work. One step of
+    // indexing is a debt of ten times its length, so only the reply knows how long to wait.
+    let is_flushed = (0..5).any(|_| {
+        let reply = ask(shop, "FLUSHALL");
+        if let Some((_, wait)) = reply.split_once("retry in ") {
+            let wait_ms = wait.trim_end_matches(" ms").parse().unwrap();
+            thread::sleep(std::time::Duration::from_millis(wait_ms));
+        }
+        reply == "OK"
+    });
+    assert!(is_flushed, "the tenant was throttled each time that it was told to come back");
 }
 
 #[test]

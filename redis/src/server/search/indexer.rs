@@ -192,7 +192,7 @@ fn pass(context: &Context, indexer: &mut Indexer, searched: Option<IndexId>) -> 
     };
 
     simulation::stall(Place::Indexing);
-    let indexed = work.update(&mut open.indexes, &before.queue)?;
+    let indexed = work.update(&mut open.indexes, &before.queue, &mut turns)?;
     // Before the stale slots leave the queue, so that `indexed_peers` finds them in one place.
     note_backfills(context, &open.indexes);
     context.changed_keys.forget_changes(engine, before.keys.snapshot()).map_err(storage)?;

@@ -64,13 +64,23 @@ fn parts_of(index: &Index, backlog: &Backlog) -> impl Iterator<Item = (PartId, u
     backlog.parts_under(index.id().0, index.definition().prefixes())
 }
 
+/// When a namespace without spare run time gets its next turn, after work that `began` then.
+fn next_turn(began: Instant) -> Instant {
+    began + began.elapsed() * LEAST_SHARE_DIVISOR
+}
+
 fn of_namespace(namespace: u32) -> RangeInclusive<IndexId> {
     (namespace, 0)..=(namespace, u64::MAX)
 }
 
 impl Pass<'_> {
     /// Works off the queue, and returns how many keys it has indexed.
-    pub(super) fn update(&self, indexes: &mut IndexMap, changes: &Queue) -> Result<usize> {
+    pub(super) fn update(
+        &self,
+        indexes: &mut IndexMap,
+        changes: &Queue,
+        turns: &mut Turns,
+    ) -> Result<usize> {
         for (namespace, slots) in &changes.stale {
             for (_, index) in Arc::make_mut(indexes).range_mut(of_namespace(*namespace)) {
                 Arc::make_mut(index).mark_stale(slots.start..slots.end, &self.batch);
@@ -93,8 +103,14 @@ impl Pass<'_> {
         for (done, own) in tenants.iter().enumerate() {
             // Each gets an equal part of the time that is left.
             let waiting = u32::try_from(tenants.len() - done).unwrap_or(u32::MAX);
-            let deadline = Instant::now() + end.saturating_duration_since(Instant::now()) / waiting;
-            indexed += self.update_tenant(indexes, own, deadline)?;
+            let began = Instant::now();
+            let deadline = began + end.saturating_duration_since(began) / waiting;
+            let updated = self.update_tenant(indexes, own, deadline)?;
+            indexed += updated;
+            // Otherwise a turn would follow at once, and could double a tenant's debt.
+            if let Some(put_off) = own.get(updated) {
+                turns.due_at.entry(put_off.namespace).or_insert_with(|| next_turn(began));
+            }
         }
         self.write().map(|()| indexed)
     }
@@ -255,7 +271,7 @@ impl Pass<'_> {
             self.write()?;
         }
         if tenants.quota(id.0).is_some() {
-            turns.due_at.insert(id.0, began + began.elapsed() * LEAST_SHARE_DIVISOR);
+            turns.due_at.insert(id.0, next_turn(began));
         }
         Ok(true)
     }
