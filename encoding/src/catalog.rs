@@ -197,6 +197,11 @@ impl Catalog {
         self.global.insert(format!("{section}/{name}"), value.into().into());
     }
 
+    /// Removes an entry of the whole deployment.
+    pub fn unset(&mut self, section: &str, name: &str) {
+        self.global.remove(&format!("{section}/{name}"));
+    }
+
     /// The names and values of a section of the whole deployment.
     pub fn section<'c>(&'c self, section: &'c str) -> impl Iterator<Item = (&'c str, &'c [u8])> {
         self.global.iter().filter_map(move |(key, value)| {

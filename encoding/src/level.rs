@@ -31,6 +31,7 @@
 //! | | Bloom filters, limits on stored bytes, and eviction |
 //! | 10 | typed forms of the requests of tools, and of the conflict of a search |
 //! | | a limit on the work of writes that only read, and the payloads of Redis 8.10 |
+//! | | exact counts of bytes and deadlines, on which limits and eviction depend |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -117,6 +118,9 @@ pub const EVICTION: u32 = 9;
 
 /// From this level on, apply limits the work of a request that reads much and writes little.
 pub const WORK_LIMIT: u32 = 10;
+
+/// From this level on, slots and collections count their bytes ([`crate::count`]).
+pub const EXACT_COUNTS: u32 = 10;
 
 /// From this level on, requests of tools, their refusals and the conflict of a search travel as
 /// types. Before it they are known by a name or a text.

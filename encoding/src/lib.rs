@@ -45,6 +45,7 @@
 //! | [`hlc`] | the clock that apply sees |
 //! | [`proto`] | messages inside log entries |
 //! | [`layout`] | how a format is written down once, and read by server and tools |
+//! | [`count`] | a number that apply keeps exact, and how older data gets it |
 //! | [`double`] | scores, in keys and in values |
 //! | [`v1`] | the older format of strings |
 //! | `side` | what a collection stores besides its elements |
@@ -60,7 +61,7 @@
 //! | [`epoch`] | which shape of a Region a request or an entry refers to |
 //! | [`raft`] | log entries, votes, memberships |
 //! | [`region`] | replicas, descriptors, applied states |
-//! | [`slot_stats`] | how many keys a slot holds |
+//! | [`slot_stats`] | how many keys and bytes a slot holds |
 //! | `tools` | what tools ask of a server, and its responses |
 //! | `journal` | what each log entry has done to keys |
 //! | `spanning` | the locks and records of transactions across Regions |
@@ -102,6 +103,7 @@ pub mod backup;
 pub mod bloom;
 pub mod catalog;
 pub mod chunk;
+pub mod count;
 pub mod double;
 pub mod epoch;
 mod error;

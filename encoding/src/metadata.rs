@@ -8,6 +8,7 @@
 //! list             flags 1 · expire_ms 8 · version 8 · size 8 · head 8 · tail 8
 //! stream           flags 1 · expire_ms 8 · version 8 · entries 8 · last id 16
 //! packed           that of a hash, set, zset or list · elements …
+//! from level 10    that of a collection in rows · bytes 8
 //! ```
 //!
 //! `flags` is 0x80 (times and sizes are 64 bits wide) plus the type, plus 0x40 for a string in
@@ -17,7 +18,7 @@
 //! `expire_ms` is 0 for a key that never expires. `version` is new whenever the key is created, and
 //! when most of it is deleted at once: its parts in `subkey` and `zset_score` carry it, so dropping
 //! this one record drops a million of them at once. `size` makes HLEN, LLEN, SCARD and ZCARD one
-//! look-up, and `length` STRLEN.
+//! look-up, and `length` STRLEN. `bytes` is a [`Count`] of the [`Weight`] of the elements.
 //!
 //! A JSON document has the records of a string, with its own type.
 //!
@@ -43,6 +44,7 @@ pub use self::packed::{Element, PackLimit, Packed};
 pub use self::weight::Weight;
 use crate::{
     chunk,
+    count::{Count, read_signed, show_signed, write_signed},
     error::DecodeError,
     field_expiry::{Deadlines, Summary},
     layout::{self, Field, Reader, Result, Trace, evidence, show},
@@ -90,6 +92,9 @@ const LENGTH: &Field = &Field::new(
     "total length of the chunked string, stored so that STRLEN need not read the chunks",
 )
 .evidence(evidence::small);
+const BYTES: &Field = &Field::new("bytes", "of all elements, so that DEL knows what it frees")
+    .show(show_signed)
+    .evidence(evidence::small);
 const HEAD: &Field = &Field::new("head", "position of the first element")
     .show(show_position)
     .evidence(position_evidence);
@@ -285,7 +290,9 @@ impl Header {
     /// # Panics
     /// In debug builds, if it is a blob that is not long enough for chunks.
     pub fn encode(&self) -> Vec<u8> {
-        self.encode_with(0, 0)
+        let mut out = self.encode_with(0, 20);
+        self.bytes.write(&mut out, write_signed);
+        out
     }
 
     /// The flags that mark its side rows.
@@ -390,12 +397,15 @@ pub(crate) fn read<'a, T: Trace>(r: &mut Reader<'a, T>) -> Result<KeyRecord<&'a 
             why: "the tail position minus the head position must equal the number of elements",
         });
     }
-    let header = Header { kind, expire_ms, version, size, state, is_ranked };
+    let mut header =
+        Header { kind, expire_ms, version, size, bytes: Count::Missing, state, is_ranked };
     if is_packed {
-        packed::read(r, header).map(KeyRecord::Packed)
-    } else {
-        Ok(KeyRecord::Parts(header))
+        return packed::read(r, header).map(KeyRecord::Packed);
     }
+    if !chunked {
+        header.bytes = Count::read(r, size_of::<u64>(), |r| read_signed(r, BYTES))?;
+    }
+    Ok(KeyRecord::Parts(header))
 }
 
 #[cfg(test)]

@@ -104,6 +104,7 @@ pub use recovery::synced::SyncedSequence;
 pub use rocks::families;
 pub use rocks::health::Health;
 pub use rows::RowStats;
+pub use rows::key_counts::SlotTotals;
 pub use rows::readers;
 pub use space::Space;
 pub use space::reclaim;

@@ -228,6 +228,10 @@ impl Client {
         self.no_touch.store(on, Ordering::Relaxed);
     }
 
+    pub(crate) fn is_no_touch(&self) -> bool {
+        self.no_touch.load(Ordering::Relaxed)
+    }
+
     /// Notes SELECT.
     pub fn set_database(&self, database: u8) {
         self.database.store(database, Ordering::Relaxed);

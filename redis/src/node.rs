@@ -23,6 +23,7 @@ pub(crate) mod deployment;
 pub(crate) mod directory;
 mod disk;
 mod error;
+pub(crate) mod flags;
 mod greeting;
 mod health;
 mod home;
@@ -75,7 +76,9 @@ use crate::server::remote::startup;
 use crate::server::routing::scope;
 use crate::server::spanning::sweeper;
 use crate::server::tracking::feeds;
-use crate::server::{Context, ContextSource, Ports, Server, Threads, report, search, stored_bytes};
+use crate::server::{
+    Context, ContextSource, Ports, Server, Threads, maxmemory, report, search, stored_bytes,
+};
 use crate::state::facts::Facts;
 
 /// How often the node checks whether a Region has failed.
@@ -143,7 +146,7 @@ impl Node {
             return Err(NodeError::ForeignSave { file: engine.dir().join(last_save::FILE) });
         }
         let order = Order::read(engine.dir()).map_err(|error| unreadable(&engine, None, &error))?;
-        let catalog = stands_alone.then(|| home::read_catalog(&engine)).transpose()?;
+        let catalog = stands_alone.then(|| flags::own_catalog(&engine, &settings)).transpose()?;
         // The Raft store starts the groups of the Regions that are there.
         let machine = RedisMachine::new(bounds(config, &resources));
         let machine = Arc::new(machine.packing(settings.pack_limit()));
@@ -214,7 +217,8 @@ impl Node {
         self.tasks.push(self.start_cleaner());
         let stop = || self.stop.subscribe();
         self.tasks.push(task::spawn(cleaner::run_touched(Arc::clone(context), stop())));
-        self.tasks.push(task::spawn(cleaner::evict::run(Arc::clone(context), stop())));
+        self.tasks.push(task::spawn(cleaner::backfill::run(Arc::clone(context), stop())));
+        self.tasks.push(task::spawn(maxmemory::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(stored_bytes::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(feeds::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(park::watch_leaders(Arc::clone(context), stop())));

@@ -16,6 +16,7 @@ use neokv_meta::owner::Owner;
 
 use crate::cluster::{Membership, protection};
 use crate::config::{DamagedLog, Program, Settings};
+use crate::node::flags::Flags;
 use crate::node::{Deployment, Directory, Node, NodeError};
 use crate::process::memory_limit::restart_to_spare_address_space;
 
@@ -73,6 +74,7 @@ pub(crate) async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeE
     protection::check(&settings.config)?;
     Directory::check_owner(&settings.config, Owner::Store).await?;
     let directory = Directory::open(&settings.config).await?;
+    let flags = Flags::of_store(directory.engine(), &settings, directory.identity().is_none())?;
     health::starting("joining the cluster through the meta servers");
     let membership = Membership::join(&mut settings.config, &directory).await?;
     let mut node = Node::open_in(directory, settings, membership.deployment()).await?;
@@ -83,8 +85,12 @@ pub(crate) async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeE
             return Err(error);
         }
     };
+    let ready = async {
+        systemd::waiting_for_cluster(link.ready()).await;
+        flags.settle(node.context()).await
+    };
     let outcome = tokio::select! {
-        () = systemd::waiting_for_cluster(link.ready()) => Ok(()),
+        outcome = ready => outcome,
         why = node.found_stale() => Err(NodeError::Stale { why }),
     };
     let stale = async |node: &Node| NodeError::FoundStale { why: node.found_stale().await };

@@ -15,6 +15,7 @@
 //! | [`scripts`] | cached and running scripts |
 //! | [`slots`] | sets of slots, and those that were led here lately |
 //! | [`maxmemory`] | the stored bytes of namespaces, their limits, and the use of their keys |
+//! | [`reports`] | the stored bytes in the Regions that have no replica here |
 //! | [`index_queue`] | the sorted sets that wait for a rank index |
 //! | [`services`] | all of these together |
 //! | [`host`] | the process as commands about the connection see it |
@@ -31,6 +32,7 @@ pub(crate) mod maxmemory;
 pub mod observers;
 mod refusals;
 pub(crate) mod relays;
+pub(crate) mod reports;
 pub mod scripts;
 pub(crate) mod search;
 mod search_cursors;

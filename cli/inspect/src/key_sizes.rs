@@ -103,9 +103,8 @@ fn weigh(source: &Source, user: &UserKey, weight: Weight) -> Result<u64, Inspect
     let mut rows = source.backend.whole(Family::Subkey, range, elements).map_err(failed)?;
     let mut bytes = 0_u64;
     while let Some((key, value)) = rows.next().map_err(failed)? {
-        // The subkey of a list's element is its position, which is no data.
-        let name = if kind == KeyType::List { 0 } else { key.len().saturating_sub(prefix.len()) };
-        bytes = bytes.saturating_add(name.saturating_add(value.len()) as u64);
+        let subkey = key.get(prefix.len()..).unwrap_or_default();
+        bytes = bytes.saturating_add_signed(Weight::of_element(kind, subkey, value.len()).0);
     }
     Ok(bytes)
 }

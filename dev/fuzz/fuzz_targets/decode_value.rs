@@ -11,7 +11,7 @@ use neokv_encoding::{
     metadata::{self, KeyRecord},
     raft::{LogId, Membership, Vote},
     region::{Applied, Descriptor, Replica},
-    slot_stats::SlotStats,
+    slot_stats::SlotRecord,
     snapshot::Manifest,
     stream,
     synced::SyncedNote,
@@ -55,7 +55,7 @@ fuzz_target!(|bytes: &[u8]| {
     if let Ok(value) = Replica::decode(bytes) {
         assert_eq!(value.encode(), bytes);
     }
-    if let Ok(value) = SlotStats::decode(bytes) {
+    if let Ok(value) = SlotRecord::decode(bytes) {
         assert_eq!(value.encode(), bytes);
     }
     if let Ok(value) = Manifest::decode(bytes) {

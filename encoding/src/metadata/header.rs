@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::{KeyType, LIST_MIDDLE};
+use crate::count::{Count, Signed};
 use crate::family::Family;
 use crate::field_expiry::{Deadlines, Summary};
 use crate::stream::Id;
@@ -19,6 +20,8 @@ pub struct Header {
     pub version: u64,
     /// Number of elements; of a blob, its length in bytes.
     pub size: u64,
+    /// The bytes of the elements of a collection in rows. No other record stores them.
+    pub bytes: Count<Signed>,
     pub(crate) state: RowState,
     /// Side rows hold a rank index.
     pub(crate) is_ranked: bool,
@@ -47,7 +50,15 @@ impl Header {
             KeyType::Stream => RowState::Stream(Id::ZERO),
             _ => RowState::Plain,
         };
-        Header { kind, expire_ms: 0, version, size: 0, state, is_ranked: false }
+        Header {
+            kind,
+            expire_ms: 0,
+            version,
+            size: 0,
+            bytes: Count::Missing,
+            state,
+            is_ranked: false,
+        }
     }
 
     /// The same header with another size. A list needs [`Header::set_positions`].

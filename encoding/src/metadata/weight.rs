@@ -1,6 +1,9 @@
 //! How many bytes of users' data a record stands for.
+//!
+//! Apply stores sums of these numbers, so a change of them needs a format level.
 
-use super::{SIZE, VERSION, read_header};
+use super::{KeyRecord, SIZE, VERSION, read_header};
+use crate::count::{Signed, signed};
 use crate::error::DecodeError;
 use crate::layout::{self, Reader};
 use crate::metadata::KeyType;
@@ -19,7 +22,7 @@ const LENGTH_BYTES: u64 = 2;
 pub enum Weight {
     /// The value has this many bytes, without lengths and headers.
     Bytes(u64),
-    /// Only the collection's rows in family `subkey` can tell.
+    /// A collection that is not counted yet. Only its rows in family `subkey` can tell.
     Rows {
         /// Its type.
         kind: KeyType,
@@ -31,7 +34,7 @@ pub enum Weight {
 }
 
 impl Weight {
-    /// Reads it from the start of a record, in constant time.
+    /// Reads it from a record, in constant time.
     ///
     /// # Errors
     /// That part of the record is corrupt.
@@ -49,11 +52,35 @@ impl Weight {
             return Ok(Weight::Bytes(size));
         }
         if !form.is_packed {
-            return Ok(Weight::Rows { kind: form.kind, version, elements: size });
+            return Ok(match counted_bytes(record)? {
+                Some(bytes) => Weight::Bytes(bytes),
+                None => Weight::Rows { kind: form.kind, version, elements: size },
+            });
         }
         let strings = if form.kind == KeyType::Hash { size.saturating_mul(2) } else { size };
         let ends = if form.kind == KeyType::List { ENDS_BYTES } else { 0 };
         let elements = length.saturating_sub(HEADER_BYTES + ends);
         Ok(Weight::Bytes(elements.saturating_sub(strings.saturating_mul(LENGTH_BYTES))))
     }
+
+    /// The bytes of a value, if its record tells them. A corrupt one does not, so that its key can
+    /// still be deleted or replaced.
+    #[inline]
+    pub fn bytes_of(record: &[u8]) -> Option<u64> {
+        if let Ok(Weight::Bytes(bytes)) = Weight::of(record) { Some(bytes) } else { None }
+    }
+
+    /// The bytes of one row of a collection, whose value has this length.
+    #[inline]
+    pub fn of_element(kind: KeyType, subkey: &[u8], value_length: usize) -> Signed {
+        // The subkey of a list's element is its position, which is not the user's data.
+        let name = if kind == KeyType::List { 0 } else { subkey.len() };
+        signed(name) + signed(value_length)
+    }
+}
+
+/// The count in the record of a collection in rows.
+fn counted_bytes(record: &[u8]) -> Result<Option<u64>, DecodeError> {
+    let count = KeyRecord::decode(record)?.header().and_then(|header| header.bytes.exact());
+    Ok(count.map(|bytes| bytes.0.max(0).cast_unsigned()))
 }

@@ -31,7 +31,7 @@ fn the_summary_in_the_record() {
         assert!(explain::value(Family::Expire, &[], &cause).is_clean());
     }
     let late = "8000000000000000 #1";
-    for end in ["", "#0 #1", "#5 #0", "#5 #4", "#5 #3", "#5 #3 #4", "#5 #2 #8", late] {
+    for end in ["", "#0 #1", "#5 #0", "#5 #4", "#5 #3", "#5 #3 #4", "#5 #2 #8 #9", late] {
         assert!(KeyRecord::decode(&golden(&format!("a2 #0 #7 #3 {end}"))).is_err(), "{end}");
     }
     for refused in ["00", "03", "0101"] {

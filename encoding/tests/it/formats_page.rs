@@ -8,7 +8,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use neokv_encoding::{
-    backup, double,
+    backup,
+    count::{Count, signed},
+    double,
     explain::{self, Explained, Span},
     family::Family,
     identity::Identity,
@@ -21,7 +23,7 @@ use neokv_encoding::{
     region::{Applied, Descriptor, Epoch, RegionState, Replica, ReplicaState},
     side,
     slot::SlotRange,
-    slot_stats::SlotStats,
+    slot_stats::{SlotRecord, Usage},
     snapshot::{File, Manifest},
     synced::SyncedNote,
     v1,
@@ -88,6 +90,8 @@ fn metadata() -> Vec<Vec<u8>> {
     let expiring = Header::new(KeyType::Hash, 7).with_size(1).with_field_expiry(
         neokv_encoding::field_expiry::Summary { count: 1, first_ms: 5, last_ms: 5 },
     );
+    let mut counting = Header::new(KeyType::Hash, 7);
+    counting.bytes = Count::Partial { stamp: 1, change: signed(5) };
     let records = [
         string(b"value"),
         string(b""),
@@ -95,6 +99,7 @@ fn metadata() -> Vec<Vec<u8>> {
         collection(KeyType::Hash),
         collection(KeyType::List),
         KeyRecord::Parts(expiring),
+        KeyRecord::Parts(counting),
     ];
     records.map(|record| record.encode()).into()
 }
@@ -122,7 +127,9 @@ fn records(family: Family) -> Records {
         Family::ZsetScore => (of_users(|user, part| user.score(7, 1.5, part)), vec![vec![]]),
         Family::Expire => (of_users(|user, _| user.expire(1_700_000_000_000)), vec![vec![]]),
         Family::SlotStats => {
-            (vec![key::slot_stats(8000, 0).into()], vec![SlotStats { keys: 5 }.encode()])
+            let counts = [Count::Missing, Count::Partial { stamp: 1, change: Usage::default() }];
+            let values = counts.map(|usage| SlotRecord { keys: 5, usage }.encode());
+            (vec![key::slot_stats(8000, 0).into()], values.into())
         }
     };
     Records { family, keys, values }

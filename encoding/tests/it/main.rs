@@ -7,6 +7,8 @@ mod applications;
 #[cfg(test)]
 mod backup;
 #[cfg(test)]
+mod counts;
+#[cfg(test)]
 mod field_expiry;
 #[cfg(test)]
 mod formats_page;

@@ -4,18 +4,20 @@
 //! start; zero with [`crate::Options::statistics`] off), and the engine's own counters. A property
 //! that RocksDB does not answer reads as zero: a metric is not worth an error.
 
-use std::sync::atomic::Ordering;
+use std::collections::BTreeMap;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::slot::SlotRange;
 use rocksdb::properties::{self, PropName};
 use rocksdb::statistics::Ticker;
 
+use crate::base::error::Result;
 use crate::base::histogram::Histogram;
+use crate::base::range::KeyRange;
 use crate::engine::Engine;
 use crate::engine::orphans::OrphanStats;
-use crate::rows::Deadlines;
 use crate::rows::RowStats;
+use crate::rows::key_counts::{self, SlotTotals};
 
 /// One family's share. Sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,28 +139,29 @@ impl Engine {
         }
     }
 
-    /// Calls `visit` for each run of these slots in which a wanted namespace has keys: with the
-    /// namespace, the run, and its number of keys. The first call reads their rows.
+    /// The sums of family `slot_stats` over these slots, for each namespace that has keys there.
+    /// The first call reads the rows, and so does each call on a store that has very many.
     ///
-    /// Returns false if the counts are not kept in memory. Family `slot_stats` has them then.
-    pub fn visit_key_counts(
-        &self,
-        slots: &[SlotRange],
-        is_wanted: impl Fn(u32) -> bool,
-        mut visit: impl FnMut(u32, SlotRange, u64),
-    ) -> bool {
-        let key_counts = &self.0.rows.key_counts;
-        key_counts.load(|counts| self.snapshot().scan_key_counts(counts));
-        let visited = key_counts.read(|counts| {
-            slots.iter().for_each(|slots| counts.visit(*slots, &is_wanted, &mut visit));
-        });
-        visited.is_some()
-    }
-
-    /// How often the index of expiring keys has been written to since the store was opened.
-    pub fn deadline_writes(&self) -> u64 {
-        let Deadlines { added, removed } = &self.0.rows.deadlines;
-        added.load(Ordering::Relaxed).wrapping_add(removed.load(Ordering::Relaxed))
+    /// # Errors
+    /// The rows cannot be read. A corrupt one is left out.
+    pub fn slot_totals(&self, slots: &[SlotRange]) -> Result<BTreeMap<u32, SlotTotals>> {
+        let mut sums = BTreeMap::<u32, SlotTotals>::new();
+        let mut add = |namespace, totals| *sums.entry(namespace).or_default() += totals;
+        let copy = &self.0.rows.key_counts;
+        copy.load(|counts| self.snapshot().scan_key_counts(counts));
+        if copy.read(|counts| slots.iter().for_each(|it| counts.visit(*it, &mut add))).is_some() {
+            return Ok(sums);
+        }
+        let snapshot = self.snapshot();
+        for slots in slots {
+            let mut rows = snapshot.scan(Family::SlotStats, KeyRange::of_slots(*slots))?;
+            while let Some((row, value)) = rows.next()? {
+                if let Some(((namespace, _), totals)) = key_counts::decode(row, Some(value)) {
+                    add(namespace, totals);
+                }
+            }
+        }
+        Ok(sums)
     }
 
     /// Durations of the syncs of the write-ahead log; `None` if the store is open read-only.

@@ -1,4 +1,4 @@
-//! A copy of family `slot_stats` in memory, so that counting keys reads no rows.
+//! A copy of family `slot_stats` in memory, so that counting keys and bytes reads no rows.
 //!
 //! It is made when a count is first asked for, and from then on every commit updates it. A write
 //! that deletes or replaces a range of the family drops it, and the next count makes it again.
@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use neokv_encoding::key;
 use neokv_encoding::slot::SlotRange;
-use neokv_encoding::slot_stats::SlotStats;
+use neokv_encoding::slot_stats::{SlotRecord, Usage};
 use parking_lot::{Mutex, MutexGuard};
 
 /// Slots whose counts are allocated and summed together.
 const BLOCK: u16 = 128;
 
-/// There is no copy of more blocks, which take 4 MiB. That is enough for 32 large databases.
+/// There is no copy of more blocks, which take 20 MiB. That is enough for 32 large databases.
 const MAX_BLOCKS: usize = 4096;
 
 /// The copy, if there is one. Locked after the order of writes, and before any shard.
@@ -34,8 +34,25 @@ pub(crate) enum State {
     Unfit,
 }
 
-/// Numbers of keys by namespace and slot.
-type Rows = BTreeMap<(u32, u16), u64>;
+/// The numbers of some slots in one namespace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SlotTotals {
+    /// Their keys.
+    pub keys: u64,
+    /// What those are known to store.
+    pub usage: Usage,
+}
+
+impl std::ops::AddAssign for SlotTotals {
+    fn add_assign(&mut self, other: SlotTotals) {
+        // Corrupt counts may be any number.
+        self.keys = self.keys.saturating_add(other.keys);
+        self.usage += other.usage;
+    }
+}
+
+/// By namespace and slot.
+type Rows = BTreeMap<(u32, u16), SlotTotals>;
 
 /// The blocks that have any keys, by namespace and first slot.
 #[derive(Debug, Default)]
@@ -43,10 +60,10 @@ pub(crate) struct Counts(BTreeMap<(u32, u16), Box<Block>>);
 
 #[derive(Debug)]
 struct Block {
-    sum: u128,
-    /// How many of its slots have keys.
-    occupied: u16,
-    slots: [u64; BLOCK as usize],
+    /// The sums over its slots.
+    keys: u128,
+    usage: Usage,
+    slots: [SlotTotals; BLOCK as usize],
 }
 
 impl KeyCounts {
@@ -99,7 +116,7 @@ impl KeyCounts {
             return;
         }
         let updated = scanned.and_then(|()| {
-            written.iter().try_for_each(|(row, keys)| counts.set(*row, *keys))?;
+            written.iter().try_for_each(|(row, totals)| counts.set(*row, *totals))?;
             Some(counts)
         });
         *state = updated.map_or(State::Unfit, State::Loaded);
@@ -112,7 +129,7 @@ impl State {
         let noted = match self {
             State::Loading(_, written) => decode(row, value).map(|row| written.extend([row])),
             State::Loaded(counts) => {
-                decode(row, value).and_then(|(row, keys)| counts.set(row, keys))
+                decode(row, value).and_then(|(row, totals)| counts.set(row, totals))
             }
             State::NotOwned | State::Missing | State::Unfit => return,
         };
@@ -122,28 +139,31 @@ impl State {
     }
 }
 
-fn decode(row: &[u8], value: Option<&[u8]>) -> Option<((u32, u16), u64)> {
+/// The namespace, slot and numbers of a row. `None` if it is corrupt.
+pub(crate) fn decode(row: &[u8], value: Option<&[u8]>) -> Option<((u32, u16), SlotTotals)> {
     let (slot, namespace) = key::decode_slot_stats(row).ok()?;
-    let stats = value.map(SlotStats::decode).transpose().ok()?;
-    Some(((namespace, slot), stats.map_or(0, |it| it.keys)))
+    let record = value.map(SlotRecord::decode).transpose().ok()?.unwrap_or_default();
+    Some(((namespace, slot), SlotTotals { keys: record.keys, usage: record.known_usage() }))
 }
 
 impl Counts {
     /// Adds a row that a scan has found. `None` if it is corrupt, or there is no room.
     pub(crate) fn add(&mut self, row: &[u8], value: &[u8]) -> Option<()> {
-        let (row, keys) = decode(row, Some(value))?;
-        self.set(row, keys)
+        let (row, totals) = decode(row, Some(value))?;
+        self.set(row, totals)
     }
 
     /// `None` if there is no room.
-    fn set(&mut self, (namespace, slot): (u32, u16), keys: u64) -> Option<()> {
+    fn set(&mut self, (namespace, slot): (u32, u16), new: SlotTotals) -> Option<()> {
         let name = (namespace, slot - slot % BLOCK);
-        let empty = || Box::new(Block { sum: 0, occupied: 0, slots: [0; BLOCK as usize] });
-        let block = self.0.entry(name).or_insert_with(empty);
-        let before = std::mem::replace(block.slots.get_mut(usize::from(slot % BLOCK))?, keys);
-        block.sum = block.sum - u128::from(before) + u128::from(keys);
-        block.occupied = block.occupied - u16::from(before > 0) + u16::from(keys > 0);
-        if block.occupied == 0 {
+        let block = self.0.entry(name).or_insert_with(|| {
+            let slots = [SlotTotals::default(); BLOCK as usize];
+            Box::new(Block { keys: 0, usage: Usage::default(), slots })
+        });
+        let old = std::mem::replace(block.slots.get_mut(usize::from(slot % BLOCK))?, new);
+        block.keys = block.keys - u128::from(old.keys) + u128::from(new.keys);
+        block.usage += new.usage - old.usage;
+        if block.keys == 0 {
             self.0.remove(&name);
         }
         (self.0.len() <= MAX_BLOCKS).then_some(())
@@ -155,43 +175,21 @@ impl Counts {
         let mut sum = 0;
         for (&(_, start), block) in self.0.range(first..(namespace, slots.end.max(slots.start))) {
             sum += match is_within(start, slots) {
-                true => block.sum,
-                false => block.each(start, slots).map(|(_, keys)| u128::from(keys)).sum(),
+                true => block.keys,
+                false => block.each(start, slots).map(|slot| u128::from(slot.keys)).sum(),
             };
         }
         u64::try_from(sum).ok()
     }
 
-    /// Calls `visit` with each run of these slots in which a wanted namespace has keys.
-    pub(crate) fn visit(
-        &self,
-        slots: SlotRange,
-        is_wanted: impl Fn(u32) -> bool,
-        mut visit: impl FnMut(u32, SlotRange, u64),
-    ) {
+    /// Shows `add` the numbers of these slots, in parts of one namespace each.
+    pub(crate) fn visit(&self, slots: SlotRange, add: &mut impl FnMut(u32, SlotTotals)) {
         for (&(namespace, start), block) in &self.0 {
-            if start >= slots.end || start + BLOCK <= slots.start || !is_wanted(namespace) {
-                continue;
-            }
-            if block.occupied == BLOCK && is_within(start, slots) {
-                let keys = u64::try_from(block.sum).unwrap_or(u64::MAX);
-                visit(namespace, SlotRange { start, end: start + BLOCK }, keys);
-                continue;
-            }
-            let mut run = SlotRange { start, end: start };
-            let mut sum = 0u64;
-            for (slot, keys) in block.each(start, slots) {
-                if slot != run.end {
-                    if sum > 0 {
-                        visit(namespace, run, std::mem::take(&mut sum));
-                    }
-                    run.start = slot;
-                }
-                run.end = slot + 1;
-                sum = sum.saturating_add(keys);
-            }
-            if sum > 0 {
-                visit(namespace, run, sum);
+            if is_within(start, slots) {
+                let keys = u64::try_from(block.keys).unwrap_or(u64::MAX);
+                add(namespace, SlotTotals { keys, usage: block.usage });
+            } else {
+                block.each(start, slots).for_each(|slot| add(namespace, *slot));
             }
         }
     }
@@ -203,31 +201,21 @@ fn is_within(start: u16, slots: SlotRange) -> bool {
 }
 
 impl Block {
-    /// Those of these slots that have keys, each with their number. It begins at `start`.
-    fn each(&self, start: u16, slots: SlotRange) -> impl Iterator<Item = (u16, u64)> {
-        let first = slots.start.max(start);
-        let counts = self.slots.iter().copied().skip((first - start).into());
-        (first..slots.end).zip(counts).filter(|(_, keys)| *keys > 0)
+    /// Those of these slots that have keys. It begins at `start`.
+    fn each(&self, start: u16, slots: SlotRange) -> impl Iterator<Item = &SlotTotals> {
+        let wanted = self.slots.iter().take(slots.end.saturating_sub(start).into());
+        wanted.skip(slots.start.saturating_sub(start).into()).filter(|slot| slot.keys > 0)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use neokv_encoding::count::{Count, signed};
     use neokv_encoding::family::Family;
+    use neokv_encoding::slot_stats::SlotStats;
 
     use super::*;
     use crate::{Durability, Engine, Options, Read};
-
-    fn visited(engine: &Engine, namespace: u32, slots: SlotRange) -> (Vec<u16>, u64) {
-        let mut occupied = Vec::new();
-        let mut sum = 0;
-        let visit = |_, run: SlotRange, keys| {
-            occupied.extend(run.start..run.end);
-            sum += keys;
-        };
-        assert!(engine.visit_key_counts(&[slots], |it| it == namespace, visit));
-        (occupied, sum)
-    }
 
     #[test]
     fn the_copy_agrees_with_the_rows_after_every_kind_of_write() {
@@ -253,8 +241,10 @@ mod tests {
                     model.remove(&(namespace, slot));
                 } else {
                     let keys = random.u64(1..1000);
-                    batch.put(Family::SlotStats, row, SlotStats { keys }.encode());
-                    model.insert((namespace, slot), keys);
+                    let usage = Usage { bytes: signed(random.usize(..9000)), ..Usage::default() };
+                    let record = SlotRecord { keys, usage: Count::Exact(usage) };
+                    batch.put(Family::SlotStats, row, record.encode());
+                    model.insert((namespace, slot), SlotTotals { keys, usage });
                 }
             }
             match random.u8(..8) {
@@ -266,10 +256,11 @@ mod tests {
             let namespace = random.u32(..2);
             let slots = SlotRange { start: random.u16(..200), end: random.u16(200..500) };
             let rows = model.range((namespace, slots.start)..(namespace, slots.end));
-            let occupied = Vec::from_iter(rows.clone().map(|((_, slot), _)| *slot));
-            let sum = rows.map(|(_, keys)| keys).sum();
-            assert_eq!(engine.snapshot().latest_key_count(namespace, slots), Some(sum));
-            assert_eq!(visited(&engine, namespace, slots), (occupied, sum));
+            let mut sum = SlotTotals::default();
+            rows.for_each(|(_, totals)| sum += *totals);
+            assert_eq!(engine.snapshot().latest_key_count(namespace, slots), Some(sum.keys));
+            let totals = engine.slot_totals(&[slots]).unwrap();
+            assert_eq!(totals.get(&namespace).copied().unwrap_or_default(), sum);
         }
     }
 

@@ -17,17 +17,19 @@
 //! | set | `<"a", "b">`, sorted |
 //! | map, pairs, keyed | `{"a": 1, "b": 2}` |
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use neokv_encoding::count::Signed;
 use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
 use neokv_encoding::key::{self, ExpireKey, UserKey};
-use neokv_encoding::metadata::{KeyRecord, KeyType, PackLimit, decode_deadlines};
+use neokv_encoding::metadata::{KeyRecord, KeyType, PackLimit, Weight, decode_deadlines};
 use neokv_encoding::region::{Descriptor, Epoch, RegionState};
 use neokv_encoding::slot::SlotRange;
-use neokv_encoding::slot_stats::SlotStats;
+use neokv_encoding::slot_stats::{SlotRecord, Usage};
 use neokv_engine::{Direction, Durability, Engine, KeyRange, Options, Read, ReadBudget};
 use neokv_raftstore::{ApplyContext, ApplyError, EvaluationContext, Outcome, Stamp, StateMachine};
 use neokv_resp::{Protocol, Reply, Shape, format_double};
@@ -61,6 +63,8 @@ pub(crate) struct Bench {
     pub namespace: u32,
     /// A namespace that shares the Region was flushed: rows in `expire` may have no record.
     pub has_stale_expiries: bool,
+    /// A row was stored past the machine, so the counts of bytes may be wrong.
+    is_damaged: Cell<bool>,
     _dir: TempDir,
 }
 
@@ -89,6 +93,7 @@ impl Bench {
             cursors,
             namespace: OPEN_NAMESPACE,
             has_stale_expiries: false,
+            is_damaged: Cell::new(false),
             _dir: dir,
         }
     }
@@ -204,6 +209,7 @@ impl Bench {
 
     /// Stores a row past the machine.
     pub fn put(&self, family: Family, row: &[u8], value: Vec<u8>) {
+        self.is_damaged.set(true);
         let mut batch = self.engine.batch();
         batch.put(family, row, value);
         self.engine.write(batch, Durability::Buffered).unwrap();
@@ -321,8 +327,8 @@ impl Bench {
         Some((found, subkeys))
     }
 
-    /// Every record with an expiry has exactly its row in `expire`; the number of keys is the
-    /// number of records.
+    /// Every record with an expiry has exactly its row in `expire`; all counts are those of a
+    /// full scan.
     pub fn check_invariants(&self) {
         let records = self.rows(Family::Metadata);
         let mut expected = BTreeSet::new();
@@ -345,19 +351,41 @@ impl Bench {
             names(&expected),
             "the expire family is not in step with the records"
         );
-        let mut keys = BTreeMap::new();
-        for row in records.keys() {
-            let UserKey { slot, namespace, .. } = UserKey::decode_metadata(row).unwrap();
-            keys.entry((slot, namespace)).or_insert(SlotStats::default()).keys += 1;
+        self.check_counts(&records);
+    }
+
+    fn check_counts(&self, records: &BTreeMap<Vec<u8>, Vec<u8>>) {
+        let mut slots = BTreeMap::<(u16, u32), (u64, Usage)>::new();
+        for (row, record) in records {
+            let user = UserKey::decode_metadata(row).unwrap();
+            let (keys, usage) = slots.entry((user.slot, user.namespace)).or_default();
+            *keys += 1;
+            *usage += Usage::of_record(&user.key, record).unwrap_or_default();
+            if let Ok(KeyRecord::Parts(header)) = KeyRecord::decode(record)
+                && let Some(counted) = header.bytes.exact().filter(|_| !self.is_damaged.get())
+            {
+                let prefix = user.subkey_prefix(header.version);
+                let range = KeyRange::prefix(&prefix);
+                let mut rows =
+                    self.engine.cursor(Family::Subkey, range, Direction::Forward).unwrap();
+                let mut bytes = Signed::default();
+                while let Some((row, value)) = rows.next().unwrap() {
+                    bytes += Weight::of_element(header.kind, &row[prefix.len()..], value.len());
+                }
+                assert_eq!(counted, bytes, "the bytes of {:?} are wrong", user.key);
+            }
         }
-        let counted: BTreeMap<(u16, u32), SlotStats> = self
-            .rows(Family::SlotStats)
-            .iter()
-            .map(|(row, value)| {
-                (key::decode_slot_stats(row).unwrap(), SlotStats::decode(value).unwrap())
-            })
-            .collect();
-        assert_eq!(counted, keys, "the number of keys of a slot is wrong");
+        for (row, value) in self.rows(Family::SlotStats) {
+            let place = key::decode_slot_stats(&row).unwrap();
+            let (keys, usage) = slots.remove(&place).unwrap_or_default();
+            let record = SlotRecord::decode(&value).unwrap();
+            assert_eq!(record.keys, keys, "the number of keys of {place:?} is wrong");
+            assert!(keys > 0, "{place:?} has a record and no keys");
+            if let Some(counted) = record.usage.exact().filter(|_| !self.is_damaged.get()) {
+                assert_eq!(counted, usage, "the usage of {place:?} is wrong");
+            }
+        }
+        assert!(slots.is_empty(), "slots with keys have no record: {slots:?}");
     }
 }
 

@@ -175,6 +175,7 @@ impl CatalogFollower {
             dir,
             cached: Arc::clone(&cached),
         };
+        context.services.maxmemory.forget_options();
         context.open_catalog(keeper, kept);
         let (context, copy) = (Arc::clone(context), context.schema.catalog());
         CatalogFollower { context, copy, namespaces, routes, cached, read_at: Arc::default() }

@@ -323,11 +323,11 @@ options! {
          options left at 0 are sized from it. 0 uses 50% of the memory available to the process.";
     maxmemory: u64 = "maxmemory", Limits, Bytes { min: 0, max: 1 << 60 }, "0", "maxmemory",
         "Maximum size of the default namespace's keys and values on disk, in the whole cluster. It \
-         does not limit the process; see --memory. 0 is unlimited. Use the same value on all \
-         stores. A value from CONFIG SET overrides it, also after restarts.";
+         does not limit the process; see --memory. 0 is unlimited. A value from CONFIG SET \
+         overrides it, until a start with another value. In a cluster, that start fails.";
     maxmemory_policy: &'static str = "maxmemory-policy", Limits, Word(POLICIES), "noeviction",
         "maxmemory-policy",
-        "Action at --maxmemory. A value from CONFIG SET overrides it, also after restarts.";
+        "Action at --maxmemory. CONFIG SET overrides it in the same way.";
     write_timeout: Duration = "write-timeout", Limits,
         Time { unit: Milliseconds, min: 100, max: 3_600_000 }, "4000ms", "write-timeout",
         "Maximum time that a write waits for a quorum, in milliseconds, plus 1s per 8 MiB \
@@ -366,11 +366,11 @@ options! {
         Time { unit: Seconds, min: 0, max: 31_536_000 }, "0", "journal-retention",
         "How long the change journal keeps changes, in seconds. 0 disables it and deletes it. \
          Use the same value on all stores. A value from CONFIG SET \
-         overrides it, also after restarts.";
+         overrides it, until a start with another value.";
     journal_size: u64 = "journal-size", Storage,
         Bytes { min: 1024, max: 1024 * GIB }, "4gb", "journal-size",
         "Maximum size of each Region's change journal, before compression. The oldest changes are \
-         deleted first. A value from CONFIG SET overrides it.";
+         deleted first. A value from CONFIG SET overrides it, until a start with another value.";
     block_cache: usize = "block-cache", Storage,
         Bytes { min: 0, max: 1024 * GIB }, "0", "block-cache",
         "Size of the RocksDB block cache for data, index and filter blocks. 0 uses 25% of \
@@ -453,7 +453,7 @@ options! {
         "notify-keyspace-events",
         "Keyspace notifications to publish, as the letters of Redis, such as Ex or KEA. Empty \
          disables them. They slow down writes. Use the same value on \
-         all stores. A value from CONFIG SET overrides it, also after restarts.";
+         all stores. A value from CONFIG SET overrides it, until a start with another value.";
 
     metrics_bind: Option<SocketAddr> = "metrics-bind", Observe, Listen, "off", "metrics-bind",
         "Address of the HTTP endpoint for /metrics, /livez and /readyz. off disables it.";

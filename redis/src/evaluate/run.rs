@@ -44,6 +44,8 @@ pub(super) struct Run<'e> {
     pub(super) requesters: &'e Attachments,
     /// The user of the current request, if its scripts must be checked.
     pub(super) user: Option<&'e User>,
+    /// Whether its client has sent CLIENT NO-TOUCH.
+    pub(super) no_touch: bool,
     pub(super) draft: Draft<'e>,
     pub(super) effects: Effects,
     /// Whether the Region's writes wait for it. They do not if it runs on a snapshot.
@@ -114,6 +116,7 @@ impl<'e> Run<'e> {
             cx,
             requesters,
             user: None,
+            no_touch: false,
             draft,
             effects,
             holds_writes: true,
@@ -185,6 +188,7 @@ impl<'e> Run<'e> {
             let lookups = self.draft.lookups().counts();
             let requester = self.requesters.get::<Requester>(index);
             self.user = requester.and_then(|it| it.user.as_deref());
+            self.no_touch = requester.is_some_and(|it| it.no_touch);
             let result = self.metered(&mut meter, |run| match requester {
                 Some(Requester { report_keys: true, .. }) => run.reported(command),
                 Some(Requester { messages, .. }) if !messages.is_empty() => {
@@ -321,10 +325,6 @@ impl<'e> Run<'e> {
             unlocked.inspect_err(|error| self.note_obstacle(error))?;
         }
         self.note_read(statement);
-        if !is_write && self.evaluator.services.maxmemory.has_limits() {
-            let Statement { namespace, command, args } = statement;
-            self.evaluator.services.touch(*namespace, command, args);
-        }
         let result = match self.budget {
             Some(budget) => self.read_within(statement, budget),
             None => self.metered(&mut again, |run| run.run_and_notify(statement)),

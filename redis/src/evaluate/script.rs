@@ -135,11 +135,21 @@ impl Run<'_> {
         Ok(Program { body, flags, keys, arguments, function })
     }
 
+    /// Keeps a script with flags from starting in a full namespace, as Redis does. Once it has
+    /// written, even by a delete, nothing could stop it.
+    fn check_room(&self, namespace: u32, flags: Flags) -> Result<(), CommandError> {
+        if flags.declared && !flags.no_writes && !flags.allow_oom {
+            self.evaluator.services.maxmemory.check(namespace)?;
+        }
+        Ok(())
+    }
+
     /// The error is the reply of a script whose writes must be discarded.
     fn try_script(&mut self, statement: &Statement, stands_alone: bool) -> Result<Reply, Reply> {
         let Statement { namespace, command, args } = statement;
         let Program { body, flags, keys, arguments, function } = self.program(command, args)?;
         let user = self.user.map(ScriptUser::decode).transpose().map_err(|error| error.reply())?;
+        self.check_room(*namespace, flags).map_err(|error| error.reply())?;
         let services = &*self.evaluator.services;
         let (owner, seed) = (services.databases.owner(*namespace), self.draft.seed());
         let aborted = |abort: Abort| Reply::error(abort.to_string());
@@ -258,6 +268,9 @@ impl Calls<'_, '_> {
         }
         self.check_keys(command, &args)?;
         let refused_from = self.check_space(command)?;
+        if evaluator.services.maxmemory.has_limits() {
+            evaluator.services.touch(self.namespace, command, &args, self.run.no_touch);
+        }
         let mut statement = Statement { namespace: self.namespace, command, args };
         evaluator.services.translate_database(&mut statement)?;
         let (before, earlier) = (self.run.draft.mark(), self.run.refused_from);

@@ -1,4 +1,4 @@
-//! The background removal of expired keys and hash fields. [`evict`] removes live keys likewise.
+//! The background removal of expired keys and hash fields. [`backfill`] counts older data.
 //!
 //! Reads hide such keys at once; the cleaner gives their space back. It works on the leader of each
 //! Region, in two steps, so that every replica removes the same keys at the same place of its
@@ -23,9 +23,8 @@
 //! Hashes with more expired fields than one purge takes are finished during those pauses, so they
 //! neither wait for the scan to come round again nor hold it up. The batch grows under load.
 
-pub(crate) mod evict;
+pub(crate) mod backfill;
 mod pace;
-mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -395,7 +394,7 @@ impl Purge {
     }
 }
 
-/// Proposes deletes; returns the outcomes, or none if they are not known.
+/// Proposes commands; returns the outcomes, or none if they are not known.
 async fn propose(
     store: &Store<RedisMachine>,
     region: &Region<RedisMachine>,
@@ -412,7 +411,7 @@ async fn propose(
     match tokio::time::timeout(PROPOSAL, region.propose(epoch, commands)).await {
         Ok(Ok(outcomes)) => outcomes,
         Ok(Err(error)) => {
-            tracing::debug!(region = region.id(), %error, "failed to delete keys; will retry");
+            tracing::debug!(region = region.id(), %error, "failed to clean up; will retry");
             Vec::new()
         }
         // Entries in the log are applied all the same.

@@ -49,6 +49,9 @@ const STALE: &str = "start with this store's most recent directory, or with an e
 const CLOCK_JUMP: &str = "correct the system clock; if it is already correct, start once with \
     --trust-clock, which also rewinds Region clocks that ran ahead";
 
+const SETTING: &str = "start without the option, and use CONFIG SET on any store to change it for \
+    the whole cluster";
+
 const CHECK_META: &str = "check that --meta points to the right cluster, and see neoctl store list";
 
 const SOCKET_PATH: &str =
@@ -145,6 +148,12 @@ pub enum NodeError {
         /// What they say.
         why: String,
     },
+    /// An option of a store differs from the setting of its cluster, and cannot replace it.
+    #[error("{why}")]
+    Setting {
+        /// Which, and how.
+        why: String,
+    },
     /// The directory is an old copy or a clone, and must not take part in the cluster.
     #[error("{why}")]
     Stale {
@@ -220,6 +229,7 @@ impl NodeError {
                 (format!("socket {}", path.display()), source.to_string())
             }
             NodeError::ForeignSave { file } => (file.display().to_string(), self.to_string()),
+            NodeError::Setting { why } => ("the options".to_owned(), why.clone()),
             NodeError::LevelTooLow(_) => ("--format-level".to_owned(), self.to_string()),
             NodeError::Metrics(error) => (format!("address {}", error.address), error.why.clone()),
             NodeError::Tls(error) => ("client TLS configuration".to_owned(), error.to_string()),
@@ -253,6 +263,7 @@ impl NodeError {
             }
             NodeError::Stale { .. } | NodeError::FoundStale { .. } => STALE,
             NodeError::ClockJump { .. } => CLOCK_JUMP,
+            NodeError::Setting { .. } => SETTING,
             NodeError::WrongOwner { .. } => neokv_meta::owner::ADVICE,
             NodeError::UnprotectedPort { .. } => neokv_meta::ports::ADVICE,
             NodeError::Directory { source, .. } => match source {

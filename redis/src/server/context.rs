@@ -14,7 +14,6 @@ use neokv_raftstore::Store;
 use neokv_raftstore::transport::Transport;
 use tokio::sync::Semaphore;
 
-use super::expiring::RecentCounts;
 use crate::access::password::Password;
 use crate::access::schema::Schema;
 use crate::access::tenants::Tenants;
@@ -42,6 +41,7 @@ use crate::state::feed::Feed;
 use crate::state::key_watches::KeyWatches;
 use crate::state::maxmemory::Maxmemory;
 use crate::state::observers::Observers;
+use crate::state::reports::Reports;
 use crate::state::scripts::Scripts;
 use crate::state::search::{self, Indexes};
 use crate::state::services::Services;
@@ -84,7 +84,7 @@ pub struct Context {
     /// Whether keys of one command must share a slot, as in Redis Cluster.
     pub cluster_mode: bool,
     /// For INFO and the metrics.
-    pub(crate) expiring: RecentCounts,
+    pub(crate) reports: Reports,
     /// The connections.
     pub clients: Clients,
     /// The counters.
@@ -169,7 +169,7 @@ impl Context {
             limits,
             schema,
             cluster_mode: settings.config.cluster_mode,
-            expiring: RecentCounts::default(),
+            reports: Reports::default(),
             clients,
             stats: ServerStats::new(names()),
             blocking_reads: Semaphore::new(shares.blocking_reads),
@@ -268,6 +268,7 @@ fn services(source: &ContextSource, schema: &Schema, shares: &Shares) -> Service
     let ContextSource { store, topology, transport, proxy, settings, .. } = source;
     let tenants = Arc::new(Tenants::new(Arc::clone(&schema.quotas), schema.databases(), shares));
     let (known, ways) = (Arc::downgrade(topology), Arc::clone(transport));
+    let has_peers = !store.config().stands_alone;
     let services = Services {
         databases: schema.databases(),
         level: store.config().level.clone(),
@@ -281,7 +282,7 @@ fn services(source: &ContextSource, schema: &Schema, shares: &Shares) -> Service
         tracking: Tracking::new(store.changes(), schema.databases(), shares.tracking),
         feed: Arc::new(Feed::new(shares.feed)),
         indexes: Indexes::new(shares),
-        maxmemory: Arc::new(Maxmemory::new(schema.databases(), shares.accesses)),
+        maxmemory: Arc::new(Maxmemory::new(schema.databases(), shares.accesses, has_peers)),
         ..Services::default()
     };
     services.feed.configure_from(&settings.config);

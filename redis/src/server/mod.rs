@@ -59,8 +59,8 @@
 //! | [`tools`] | what `neoctl` asks: restores, cut-overs, locks and the feed |
 //! | [`remote`] | running a command on the store that leads the Region |
 //! | `context`, [`host`], [`report`] | what all connections share, and what commands see of it |
-//! | [`expiring`] | how many keys expire, for the report |
-//! | [`stored_bytes`] | how many bytes each namespace stores, for the report and `maxmemory` |
+//! | [`stored_bytes`] | how many bytes each namespace stores, for the report |
+//! | [`maxmemory`] | confirming that a namespace is over its limit, and evicting keys |
 //!
 //! [`writes`]: execution::writes
 //! [`buffers`]: connection::buffers
@@ -73,10 +73,10 @@ pub(crate) mod context;
 mod driver;
 mod exchange;
 pub(crate) mod execution;
-mod expiring;
 pub(crate) mod feed;
 mod host;
 pub(crate) mod leader;
+pub(crate) mod maxmemory;
 pub mod pipeline;
 pub mod remote;
 pub mod report;

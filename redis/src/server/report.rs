@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use neokv_encoding::catalog::LIBRARIES;
+use neokv_encoding::count::Signed;
 use neokv_encoding::family::Family;
-use neokv_encoding::key;
+use neokv_encoding::field_expiry::Cause;
+use neokv_encoding::key::ExpireKey;
 use neokv_encoding::raft::LogId;
 use neokv_encoding::slot::SlotRange;
-use neokv_encoding::slot_stats::SlotStats;
-use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read};
+use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read, SlotTotals};
 use neokv_raftstore::Status;
 
-use super::expiring::Counted;
 use super::routing::scope;
 use super::{Context, stored_bytes};
 use crate::access::schema::OPEN_NAMESPACE;
@@ -20,16 +20,12 @@ use crate::command::declare::Flag;
 use crate::command::table;
 use crate::process::clock;
 use crate::process::usage::{Cpu, Memory};
-use crate::state::facts::{
-    Activity, Expiring, ExpiryFacts, Facts, RaftFacts, ServerFacts, TenantActivity,
-};
+use crate::state::facts::{Activity, ExpiryFacts, Facts, RaftFacts, ServerFacts, TenantActivity};
 use crate::state::slots::SlotSet;
 use crate::state::stats::errors::without_script_codes;
 
-/// Rows that may be read to count the keys that expire: for the metrics, which are sampled every
-/// second, and for INFO, whose larger databases share them.
-const METRICS_ROWS: u64 = 2_048;
-const INFO_ROWS: u64 = 32_768;
+/// The rows of the expiry index that `avg_ttl` is the mean of. As in Redis, it is a sample.
+const TTL_SAMPLES: usize = 1024;
 
 /// Everything that INFO and the metrics tell. It takes about a millisecond, because it asks engine,
 /// kernel and allocator.
@@ -39,20 +35,40 @@ const INFO_ROWS: u64 = 32_768;
 /// keys of all replicas here, and counters since the start, with a row for every command.
 #[must_use]
 pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
-    let facts = facts_without_keys(context, namespace);
+    let mut facts = facts_without_keys(context, namespace);
     let slots = if namespace.is_some() { scope::counted_slots(context) } else { SlotSet::all() };
-    let group = |stored| namespace.is_none_or(|it| it == stored).then_some(namespace);
-    let found = keys(&context.engine, &slots, group).unwrap_or_default();
-    let counted = found.into_values().next().unwrap_or_default();
-    let expiring =
-        context.expiring.count(&context.engine, &counted, METRICS_ROWS).unwrap_or_default();
-    let expires = ExpiryFacts { count: expiring.keys, exact: expiring.is_exact };
-    Facts { expires, keys: counted.keys, ..facts }
+    let mut sum = SlotTotals::default();
+    for (stored, totals) in context.engine.slot_totals(slots.ranges()).unwrap_or_default() {
+        if namespace.is_none_or(|it| it == stored) {
+            sum += totals;
+        }
+    }
+    facts.keys = sum.keys;
+    facts.expires = expiry_facts(&sum);
+    if let Some(stored) = namespace {
+        facts.stored =
+            stored_bytes::of_namespace(context, context.services.databases.owner(stored));
+    } else {
+        facts.namespaces = stored_bytes::of_namespaces(context);
+        facts.stored.bytes = unsigned(sum.usage.bytes);
+        facts.stored.fullest_percent = stored_bytes::fullest_percent(&facts.namespaces);
+    }
+    facts
+}
+
+/// A corrupt count may be negative.
+fn unsigned(count: Signed) -> u64 {
+    count.0.max(0).cast_unsigned()
+}
+
+fn expiry_facts(totals: &SlotTotals) -> ExpiryFacts {
+    ExpiryFacts { count: unsigned(totals.usage.expiring), exact: totals.usage.uncounted.0 == 0 }
 }
 
 /// The facts that need no disk read.
 pub(crate) fn facts_without_keys(context: &Context, namespace: Option<u32>) -> Facts {
     let engine = context.engine.stats();
+    let owner = namespace.map(|stored| context.services.databases.owner(stored));
     Facts {
         uptime_seconds: context.started.elapsed().as_secs(),
         time_usec: clock::now_us(),
@@ -62,11 +78,8 @@ pub(crate) fn facts_without_keys(context: &Context, namespace: Option<u32>) -> F
         server: server(context, namespace),
         raft: raft(context),
         expires: ExpiryFacts::default(),
-        stored: stored_bytes::facts(context, namespace),
-        namespaces: match namespace {
-            Some(_) => Vec::new(),
-            None => stored_bytes::of_namespaces(context),
-        },
+        stored: owner.map(|owner| stored_bytes::limit_of(context, owner)).unwrap_or_default(),
+        namespaces: Vec::new(),
         engine,
         keys: 0,
     }
@@ -82,6 +95,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
     let is_keyspace_incomplete = matches!(counted, Some(Err(_)));
     let counted = counted.and_then(Result::ok).unwrap_or_default();
     let others = counted.iter().filter(|(index, _)| **index != 0);
+    let hashes = counted.iter().map(|(index, it)| (*index, unsigned(it.usage.expiring_hashes)));
     let not_ready = services.admin.readiness.reasons(&context.schema);
     let catalog = context.schema.catalog().current();
     Activity {
@@ -106,9 +120,13 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         scripts: services.scripts.count(namespace),
         is_keyspace_incomplete,
         partial_expires: Default::default(),
-        databases: others.map(|(index, (keys, it))| (*index, (*keys, it.keys))).collect(),
-        expiring_hashes: counted.iter().map(|(index, (_, it))| (*index, it.hashes)).collect(),
-        expiring: counted.iter().map(|(index, (_, it))| (*index, *it)).collect(),
+        databases: others.map(|(index, it)| (*index, (it.keys, expiry_facts(it).count))).collect(),
+        expiring_hashes: hashes.collect(),
+        avg_ttls_ms: match counted.values().any(|it| it.usage.expiring.0 > 0) {
+            true => avg_ttls(context, namespace).unwrap_or_default(),
+            false => BTreeMap::new(),
+        },
+        has_uncounted_keys: counted.values().any(|it| !expiry_facts(it).exact),
         children_cpu: Cpu::of_children(),
         is_under_systemd: neokv_meta::observe::systemd::is_listening(),
         watching_clients: clients.iter().filter(|client| client.is_watching()).count(),
@@ -134,21 +152,37 @@ pub(crate) fn writes(context: &Context) -> u64 {
     writes.map(|(_, count)| count.calls.saturating_sub(count.failed)).sum()
 }
 
-/// By the index of each database: its keys, and those that expire.
-fn count_databases(
-    context: &Context,
-    owner: u32,
-) -> Result<BTreeMap<u8, (u64, Expiring)>, EngineError> {
-    let (engine, databases) = (&context.engine, &context.services.databases);
-    let group = |stored| (databases.owner(stored) == owner).then_some(Some(stored));
-    let found = keys(engine, &scope::counted_slots(context), group)?;
-    let larger = found.values().filter(|it| it.keys > METRICS_ROWS).count().max(1);
-    let described = found.values().map(|counted| {
-        let expiring = context.expiring.count(engine, counted, INFO_ROWS / larger as u64);
-        let index = databases.index(counted.namespace.unwrap_or(owner));
-        (index, (counted.keys, expiring.unwrap_or_default()))
-    });
-    Ok(described.collect())
+/// The counts of each database of a namespace, by its index.
+fn count_databases(context: &Context, owner: u32) -> Result<BTreeMap<u8, SlotTotals>, EngineError> {
+    let databases = &context.services.databases;
+    let totals = context.engine.slot_totals(scope::counted_slots(context).ranges())?;
+    let own = totals.into_iter().filter(|(stored, _)| databases.owner(*stored) == owner);
+    Ok(own.map(|(stored, totals)| (databases.index(stored), totals)).collect())
+}
+
+/// The mean TTL of a sample of each database's keys in milliseconds, by its index.
+fn avg_ttls(context: &Context, owner: u32) -> Result<BTreeMap<u8, u64>, EngineError> {
+    let databases = &context.services.databases;
+    let now_ms = clock::now_us() / 1000;
+    let range = KeyRange::of_slots(SlotRange::ALL);
+    let mut rows = context.engine.cursor(Family::Expire, range, Direction::Forward)?;
+    let mut samples = BTreeMap::<u8, Vec<u128>>::new();
+    for _ in 0..TTL_SAMPLES {
+        let Some((row, cause)) = rows.next()? else { break };
+        // The time of any other row may be that of a field.
+        if let Ok(ExpireKey { expire_ms, namespace, .. }) = ExpireKey::decode(row)
+            && Cause::decode(cause) == Ok(Cause::Key)
+            && databases.owner(namespace) == owner
+            && expire_ms > now_ms
+        {
+            samples
+                .entry(databases.index(namespace))
+                .or_default()
+                .push((expire_ms - now_ms).into());
+        }
+    }
+    let mean = |ttls: &[u128]| ttls.iter().sum::<u128>() / ttls.len() as u128;
+    Ok(samples.iter().map(|(index, ttls)| (*index, mean(ttls).try_into().unwrap_or(0))).collect())
 }
 
 /// Raft, summed over the Regions.
@@ -209,35 +243,6 @@ fn server(context: &Context, namespace: Option<u32>) -> ServerFacts {
 
 /// The keys of all replicas in this store, in all namespaces.
 pub(crate) fn all_keys(engine: &Engine) -> Option<u64> {
-    let found = keys(engine, &SlotSet::all(), |_| Some(None)).ok()?;
-    Some(found.values().map(|counted| counted.keys).sum())
-}
-
-/// Adds up the counts that apply keeps for these slots. `group` says whether a stored namespace is
-/// counted, and as which [`Counted::namespace`]. A count that cannot be read is left out.
-fn keys(
-    engine: &Engine,
-    slots: &SlotSet,
-    group: impl Fn(u32) -> Option<Option<u32>>,
-) -> Result<BTreeMap<Option<u32>, Counted>, EngineError> {
-    let mut found = BTreeMap::new();
-    let mut add = |stored: u32, run: SlotRange, keys: u64| {
-        let Some(namespace) = group(stored) else { return };
-        let counted = found.entry(namespace).or_insert(Counted { namespace, ..Counted::default() });
-        // Corrupt counts may be any number.
-        counted.keys = counted.keys.saturating_add(keys);
-        counted.slots.insert(run);
-    };
-    if engine.visit_key_counts(slots.ranges(), |stored| group(stored).is_some(), &mut add) {
-        return Ok(found);
-    }
-    let mut rows = engine.cursor(Family::SlotStats, KeyRange::all(), Direction::Forward)?;
-    while let Some((row, value)) = rows.next()? {
-        let Ok((slot, stored)) = key::decode_slot_stats(row) else { continue };
-        if slots.contains(slot) {
-            let keys = SlotStats::decode(value).map_or(0, |it| it.keys);
-            add(stored, SlotRange { start: slot, end: slot.saturating_add(1) }, keys);
-        }
-    }
-    Ok(found)
+    let totals = engine.slot_totals(&[SlotRange::ALL]).ok()?;
+    Some(totals.values().map(|it| it.keys).fold(0, u64::saturating_add))
 }

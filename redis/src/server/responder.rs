@@ -138,7 +138,7 @@ impl Responder<'_> {
         self.record(&admin.slow_log, micros(time));
     }
 
-    /// Shows a command that begins to MONITOR, and to the log of large requests.
+    /// Shows a command that begins to MONITOR, to the log of large requests, and to eviction.
     #[inline]
     pub(crate) fn note_request(&self, command: &Command) {
         let Words::Args(args) = self.words else { return };
@@ -150,6 +150,11 @@ impl Responder<'_> {
         }
         if services.admin.large_requests.is_on() {
             self.record(&services.admin.large_requests, budget::bytes_of(args, 0) as u64);
+        }
+        // A queued command counts when its transaction runs.
+        if services.maxmemory.has_limits() && self.session.queue.is_none() {
+            let stored = self.link.context.keyspace(self.session);
+            services.touch(stored, command, args, self.link.client.is_no_touch());
         }
     }
 

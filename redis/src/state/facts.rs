@@ -58,7 +58,7 @@ pub struct NamespaceFacts {
 pub struct StoredFacts {
     /// How many.
     pub bytes: u64,
-    /// False if some keys were not measured yet, or another store's report is old.
+    /// False if some keys are not counted yet, or another store's report is old.
     pub is_complete: bool,
     /// The namespace's limit; 0 for none.
     pub limit: u64,
@@ -116,8 +116,10 @@ pub struct Activity {
     pub databases: BTreeMap<u8, (u64, u64)>,
     /// By the index of each database: its hashes that have expiring fields.
     pub expiring_hashes: BTreeMap<u8, u64>,
-    /// By the index of each database that was counted and has keys.
-    pub(crate) expiring: BTreeMap<u8, Expiring>,
+    /// By the index of each database: the mean TTL of a sample of its keys.
+    pub(crate) avg_ttls_ms: BTreeMap<u8, u64>,
+    /// Whether keys of an earlier release await their count, in any database.
+    pub(crate) has_uncounted_keys: bool,
     pub(crate) children_cpu: Cpu,
     pub(crate) is_under_systemd: bool,
     /// Connections that watch a key.
@@ -154,19 +156,8 @@ pub(crate) struct TenantActivity {
 pub struct ExpiryFacts {
     /// How many.
     pub count: u64,
-    /// False if `count` is an estimate, because counting would have taken too long.
+    /// False while keys of an earlier release await their count.
     pub exact: bool,
-}
-
-/// What expires in one database.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Expiring {
-    pub(crate) keys: u64,
-    /// Hashes with expiring fields.
-    pub(crate) hashes: u64,
-    pub(crate) avg_ttl_ms: u64,
-    /// False if these are estimates.
-    pub(crate) is_exact: bool,
 }
 
 /// Clients and commands.

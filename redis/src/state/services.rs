@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use neokv_commands::command::declare::Role;
 use neokv_commands::command::declare::keys::keys;
+use neokv_commands::command::dump::RestoredUse;
 use neokv_commands::command::import::{Inner, inner_commands};
 use neokv_commands::command::{Command, Handler};
 use neokv_raftstore::ActiveLevel;
@@ -112,11 +113,15 @@ impl Services {
         &self.feed
     }
 
-    /// Notes for eviction that a read in a stored namespace has used its keys.
-    pub(crate) fn touch(&self, stored: u32, command: &Command, args: &[Bytes]) {
-        if !command.is(Role::NoTouch) {
-            self.maxmemory.touch(stored, keys(command.keys, args));
+    /// Notes for eviction that a command in a stored namespace uses its keys. A script's calls
+    /// count instead of the script.
+    pub(crate) fn touch(&self, stored: u32, command: &Command, args: &[Bytes], no_touch: bool) {
+        let looks_up = matches!(command.handler, Handler::Read(..) | Handler::Write(_));
+        if !looks_up || command.is(Role::NoTouch) || no_touch && !command.is(Role::Touches) {
+            return;
         }
+        let restored = command.is(Role::RestoresUse).then(|| RestoredUse::of(args));
+        self.maxmemory.touch(stored, keys(command.keys, args), restored.unwrap_or_default());
     }
 
     /// Whether writes send keyspace notifications.

@@ -47,6 +47,18 @@ impl SlotSet {
         self.first_from(slots.start).is_some_and(|slot| slot < slots.end)
     }
 
+    /// Whether it shares a slot with another set.
+    pub(crate) fn intersects(&self, other: &SlotSet) -> bool {
+        other.0.iter().any(|slots| self.overlaps(*slots))
+    }
+
+    /// Its slots that another set lacks.
+    pub(crate) fn without(&self, other: &SlotSet) -> SlotSet {
+        let mut rest = self.clone();
+        other.0.iter().for_each(|slots| rest.remove(*slots));
+        rest
+    }
+
     /// Whether the set has all of these slots.
     pub(crate) fn covers(&self, slots: SlotRange) -> bool {
         let range = self.range_from(slots.start);

@@ -352,6 +352,13 @@ impl Cluster {
         self.member_mut(Node::Store(store))?.restart()
     }
 
+    /// Adds arguments to the next starts of a store.
+    pub fn add_arguments(&mut self, store: usize, extra: &[&str]) -> io::Result<()> {
+        let member = self.member_mut(Node::Store(store))?;
+        member.arguments.extend(extra.iter().map(ToString::to_string));
+        Ok(())
+    }
+
     /// Starts a member again with the program of this release, and waits until it listens.
     pub fn restart_as(&mut self, node: Node, release: Release) -> io::Result<()> {
         let member = self.member_mut(node)?;

@@ -116,18 +116,17 @@ fn expiring_keys_are_counted() {
 }
 
 #[test]
-fn too_many_expiring_keys_are_estimated_and_do_not_hide_a_small_database() {
+fn many_expiring_keys_are_exact_beside_a_small_database() {
     let server = neokv(&[]);
     let client = &mut server.connect().unwrap();
     repeat(client, 50_000, "SET a# 1 EX 900");
-    assert_eq!(counts(client, 0), (50_000, 50_000, 0));
+    assert_eq!(counts(client, 0), (50_000, 50_000, 1));
     repeat(client, 50_000, "SET b# 1");
-    let (keys, expires, _) = counts(client, 0);
-    assert_eq!((keys, (expires + 500) / 1000), (100_000, 50));
+    assert_eq!(counts(client, 0), (100_000, 50_000, 1));
     check(client, &[("SELECT 1", "OK")]);
     repeat(client, 7, "SET a# 1 EX 900");
     repeat(client, 5, "SET b# 1");
-    assert_eq!(counts(client, 1), (12, 7, 0));
+    assert_eq!(counts(client, 1), (12, 7, 1));
 }
 
 #[test]

@@ -60,10 +60,32 @@ fn a_limit_survives_a_kill_and_a_restore() {
     server.restart().unwrap();
     for server in [server, Server::neokv_in(dir.as_ref(), &[]).unwrap()] {
         let client = &mut server.connect().unwrap();
-        until("the hash is measured", || info(client, "memory", "stored_bytes") == 300_021);
+        assert_eq!(info(client, "memory", "stored_bytes"), 300_021);
         assert!(ask(client, "SET k v").starts_with("-OOM "));
         check(client, &[("DEL big", "1"), ("SET k v", "OK")]);
     }
+}
+
+#[test]
+fn keys_of_the_last_format_level_are_counted_once_and_then_evicted() {
+    let mut server = Server::neokv(&["--format-level=9"]).unwrap();
+    let client = &mut server.connect().unwrap();
+    for number in 0..300 {
+        let key = format!("k{number}");
+        check(client, &[(&format!("SET {key} {} EX 9999", value_of(&key)), "OK")]);
+        check(client, &[(&format!("SADD set {number:0>100}"), "1")]);
+    }
+    assert_eq!(info(client, "memory", "stored_bytes_complete"), 0);
+    server.kill().unwrap();
+    server.set_arguments(&["--maxmemory=130003", "--maxmemory-policy=volatile-random"]);
+    server.restart().unwrap();
+    let client = &mut server.connect().unwrap();
+    until("the keys fit", || {
+        info(client, "memory", "stored_bytes_complete") == 1
+            && info(client, "memory", "stored_bytes") <= 130_003
+    });
+    check(client, &[("DBSIZE", "101")]);
+    run(&format!("--dir {} verify", server.data().display()));
 }
 
 #[test]
@@ -171,7 +193,7 @@ fn the_metrics_of_every_store_show_each_namespace_of_the_whole_cluster() {
 }
 
 #[test]
-fn the_last_report_of_an_unreachable_leader_is_an_estimate() {
+fn the_last_report_of_an_unreachable_leader_is_marked_incomplete() {
     let cluster = Cluster::start(Options { stores: 4, ..Options::default() }).unwrap();
     cluster.wait_until_whole().unwrap();
     cluster.client().insist(&["SET", "job", "1"]).unwrap();
@@ -206,13 +228,13 @@ fn stored_bytes_stay_the_same_through_splits_and_merges() {
         client.insist(&["SET", &key, &value_of(&key)]).unwrap();
     }
     for (written, splits) in (100..).zip([true, true, false, false]) {
-        until("the keys are measured", || listed(&cluster, 1) == Some(written * 1000));
+        until("the keys are listed", || listed(&cluster, 1) == Some(written * 1000));
         reshape(&cluster, splits);
         // With another key, an old figure cannot pass for the new one.
         let key = format!("k{written}");
         client.insist(&["SET", &key, &value_of(&key)]).unwrap();
     }
-    until("the keys are measured", || listed(&cluster, 1) == Some(104_000));
+    until("the keys are listed", || listed(&cluster, 1) == Some(104_000));
 }
 
 #[test]
@@ -228,6 +250,6 @@ fn a_restored_cluster_has_the_limits_and_the_bytes_of_its_tenants() {
 
     let target = Scenario::with_meta(&[], &[]);
     run(&format!("{} restore {location} -w", meta(&target)));
-    until("the key is measured", || listed(&target, 2) == Some(8));
+    until("the key is listed", || listed(&target, 2) == Some(8));
     until("the tenant is full", || replies(&target, "red", "SET key value", "-OOM "));
 }

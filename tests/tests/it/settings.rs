@@ -5,7 +5,7 @@ use neokv_tests::client::Connection;
 use neokv_tests::cluster::PATIENCE;
 
 use crate::scenario::Scenario;
-use crate::support::{ask, neokv, show, until};
+use crate::support::{ask, check, neokv, show, until};
 
 const SET: &str = "CONFIG SET notify-keyspace-events Eg slowlog-max-len 7";
 const GET: &str = "CONFIG GET notify-keyspace-events slowlog-max-len";
@@ -25,14 +25,13 @@ fn expect_event(connect: impl Fn() -> Connection) {
 
 #[test]
 fn a_standalone_server_keeps_them() {
-    let mut server = neokv(&[]);
+    let mut server = neokv(&["--notify-keyspace-events=Kx"]);
     assert_eq!(ask(&mut server.connect().unwrap(), SET), "OK");
     server.kill().unwrap();
-    server.set_arguments(&["--notify-keyspace-events=Kx"]);
     server.restart().unwrap();
     assert!(is_set(&ask(&mut server.connect().unwrap(), GET)));
     expect_event(|| server.connect().unwrap());
-    assert!(server.log().contains("CONFIG SET overrides --notify-keyspace-events"));
+    assert!(server.log().contains("a stored setting overrides --notify-keyspace-events"));
 
     server.kill().unwrap();
     std::fs::write(server.data().join("catalog"), "torn").unwrap();
@@ -43,6 +42,68 @@ fn a_standalone_server_keeps_them() {
     std::fs::remove_file(server.data().join("catalog")).unwrap();
     server.restart().unwrap();
     assert!(!is_set(&ask(&mut server.connect().unwrap(), GET)));
+}
+
+#[test]
+fn a_changed_option_wins_on_a_standalone_server() {
+    let mut server = neokv(&[]);
+    let client = &mut server.connect().unwrap();
+    let limit = "CONFIG SET maxmemory 1000 maxmemory-policy allkeys-lru";
+    check(client, &[(SET, "OK"), (limit, "OK")]);
+    server.set_arguments(&["--maxmemory=0", "--notify-keyspace-events=Kx"]);
+    // The second start has the same options as the first.
+    for start in 0..2 {
+        server.kill().unwrap();
+        server.restart().unwrap();
+        let client = &mut server.connect().unwrap();
+        check(client, &[(&format!("SET k{start} {}", "v".repeat(5000)), "OK")]);
+        let settings = ask(client, "CONFIG GET maxmemory* notify-keyspace-events slowlog-max-len");
+        for pair in [r#""maxmemory" "0""#, r#""allkeys-lru""#, r#""xK""#, r#""7""#] {
+            assert!(settings.contains(pair), "{settings}");
+        }
+    }
+    check(&mut server.connect().unwrap(), &[("DBSIZE", "2")]);
+}
+
+#[test]
+fn one_store_cannot_give_its_cluster_a_limit() {
+    let mut cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
+    for number in 0..30 {
+        cluster.client().insist(&["SET", &format!("k{number}"), &"v".repeat(1000)]).unwrap();
+    }
+    let limit = ["--maxmemory=1000", "--maxmemory-policy=allkeys-lru"];
+    cluster.kill(0).unwrap();
+    cluster.add_arguments(0, &limit).unwrap();
+    for _ in 0..2 {
+        assert!(cluster.restart(0).is_err());
+    }
+    let log = cluster.server(0).unwrap().log();
+    assert!(log.contains("--maxmemory is 1000, but the cluster's maxmemory is 0"), "{log}");
+    assert!(log.contains("use CONFIG SET"), "{log}");
+    assert!(cluster.add_store(&limit).is_err());
+    until("the keys are counted", || cluster.reply(1, "DBSIZE") == "30");
+
+    assert_eq!(cluster.reply(1, "CONFIG SET maxmemory 1000 maxmemory-policy allkeys-lru"), "OK");
+    cluster.restart(0).unwrap();
+    // From now on its options are unchanged, and it starts whatever the cluster has.
+    assert_eq!(cluster.reply(1, "CONFIG SET maxmemory 1gb"), "OK");
+    cluster.kill(0).unwrap();
+    cluster.restart(0).unwrap();
+    assert!(cluster.reply(0, "CONFIG GET maxmemory").contains("1073741824"));
+}
+
+#[test]
+fn the_options_of_a_new_cluster_become_its_limit() {
+    let mut cluster = Scenario::start(1, &["--maxmemory=1gb"]);
+    let added = cluster.add_store(&["--maxmemory=1gb"]).unwrap();
+    assert!(cluster.reply(added, "CONFIG GET maxmemory").contains("1073741824"));
+    assert_eq!(cluster.reply(0, "CONFIG SET slowlog-max-len 7 journal-size 1mb"), "OK");
+    cluster.kill(added).unwrap();
+    cluster.add_arguments(added, &["--journal-size=2mb"]).unwrap();
+    cluster.restart(added).unwrap();
+    until("the changed option has won on all stores", || {
+        cluster.reply(0, "CONFIG GET journal-size").contains("2097152")
+    });
 }
 
 #[test]

@@ -5,16 +5,17 @@
 
 use std::collections::BTreeMap;
 
+use neokv_encoding::count::Signed;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Deadlines;
 use neokv_encoding::journal::Head;
 use neokv_encoding::key::{self, ExpireKey, ScoreRef, SubkeyFamilyRef, UserKey};
-use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
+use neokv_encoding::metadata::{Header, KeyRecord, KeyType, Weight};
 use neokv_encoding::opaque::Opaque;
 use neokv_encoding::slot::slot_of;
-use neokv_encoding::slot_stats::SlotStats;
+use neokv_encoding::slot_stats::{SlotRecord, Usage};
 use neokv_encoding::{DecodeError, chunk, double, side, v1};
-use neokv_engine::KeyRange;
+use neokv_engine::{KeyRange, SlotTotals};
 
 use super::{Verified, fields, ranks};
 use crate::scan::{Problems, Report, scan};
@@ -42,8 +43,8 @@ struct Checker<'a> {
     source: &'a Source,
     problems: &'a mut Problems,
     counted: Verified,
-    /// How many records were seen, by slot and namespace.
-    slots: BTreeMap<(u16, u32), u64>,
+    /// The sums of the records that were seen, by slot and namespace.
+    slots: BTreeMap<(u16, u32), SlotTotals>,
 }
 
 impl Checker<'_> {
@@ -84,7 +85,10 @@ impl Checker<'_> {
     fn record(&mut self, key: &[u8], value: &[u8]) -> Result<(), DecodeError> {
         let user = UserKey::decode_metadata(key)?;
         self.counted.keys += 1;
-        *self.slots.entry((user.slot, user.namespace)).or_default() += 1;
+        // A corrupt record is reported below.
+        let usage = Usage::of_record(&user.key, value).unwrap_or_default();
+        *self.slots.entry((user.slot, user.namespace)).or_default() +=
+            SlotTotals { keys: 1, usage };
         if slot_of(&user.key) != user.slot {
             self.wrong(
                 &user,
@@ -123,9 +127,11 @@ impl Checker<'_> {
         let (source, prefix) = (self.source, user.subkey_prefix(record.version));
         let mut stream = (record.kind == KeyType::Stream).then(Census::default);
         let mut opaque = Opaque::of(record.kind).map(Opaque::row_check);
+        let mut bytes = Signed::default();
         let parts =
             scan(source, Family::Subkey, KeyRange::prefix(&prefix), &mut |_| {}, |key, value| {
                 let name = key.get(prefix.len()..).unwrap_or_default();
+                bytes += Weight::of_element(record.kind, name, value.len());
                 let checked = match &mut stream {
                     Some(census) => census.add(name, value).map_err(Into::into),
                     None if let Some(rows) = &mut opaque => {
@@ -152,6 +158,10 @@ impl Checker<'_> {
                     record.size
                 ),
             );
+        } else if let Some(counted) = record.bytes.exact().filter(|counted| *counted != bytes) {
+            let what =
+                format!("the metadata record counts {counted} bytes, but {bytes} are stored");
+            self.wrong(user, &what);
         }
         if record.kind == KeyType::Zset {
             let scores =
@@ -240,23 +250,33 @@ impl Checker<'_> {
         }
         let walked = self.each(Family::SlotStats, report, |checker, key, value| {
             let place = key::decode_slot_stats(key)?;
-            let seen = checker.slots.remove(&place).unwrap_or(0);
-            checker.compare_count(place, SlotStats::decode(value)?.keys, seen);
+            let seen = checker.slots.remove(&place).unwrap_or_default();
+            checker.compare_counts(place, SlotRecord::decode(value)?, seen);
             Ok(())
         });
         if walked.is_some() {
             for (place, seen) in std::mem::take(&mut self.slots) {
-                self.compare_count(place, 0, seen);
+                self.compare_counts(place, SlotRecord::default(), seen);
             }
         }
     }
 
-    fn compare_count(&mut self, (slot, namespace): (u16, u32), said: u64, seen: u64) {
-        if said != seen {
-            self.problems.push(format!(
-                "slot {slot}, namespace {namespace}: the recorded key count is {said}, but \
-                 {seen} keys exist"
-            ));
+    fn compare_counts(&mut self, place: (u16, u32), recorded: SlotRecord, seen: SlotTotals) {
+        const NAMES: [&str; 4] =
+            ["bytes", "keys with a deadline", "hashes with expiring fields", "uncounted keys"];
+        let (slot, namespace) = place;
+        let mut wrong = |what: String| {
+            self.problems.push(format!("slot {slot}, namespace {namespace}: the recorded {what}"));
+        };
+        if recorded.keys != seen.keys {
+            return wrong(format!("key count is {}, but {} keys exist", recorded.keys, seen.keys));
+        }
+        let Some(usage) = recorded.usage.exact() else { return };
+        let numbers = usage.numbers().into_iter().zip(seen.usage.numbers());
+        for (name, (said, found)) in NAMES.into_iter().zip(numbers) {
+            if said != found {
+                wrong(format!("number of {name} is {said}, but the keys have {found}"));
+            }
         }
     }
 

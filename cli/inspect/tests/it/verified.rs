@@ -1,5 +1,8 @@
 //! One wrong row at a time: each is found, and nothing else is blamed.
 
+use std::num::Wrapping;
+
+use neokv_encoding::count::Count;
 use neokv_encoding::family::Family::{
     self, Expire, Metadata, RaftLog, RaftState, SlotStats, Subkey, ZsetScore,
 };
@@ -14,6 +17,7 @@ use neokv_encoding::rank::{self, Root, Separator, Shape};
 use neokv_encoding::region::{Descriptor, Epoch, RegionState};
 use neokv_encoding::side;
 use neokv_encoding::slot::SlotRange;
+use neokv_encoding::slot_stats::{SlotRecord, Usage};
 use neokv_encoding::stream::{self, Consumer, Group, Id, Pending, State};
 use neokv_engine::{Batch, Durability, Engine, Options};
 use neokv_inspect::log_diff::{Relation, compare};
@@ -99,6 +103,27 @@ fn keys_that_disagree_with_their_rows_are_found() {
         let misplaced = key::UserKey { key: "other".into(), ..user("greeting") };
         batch.put(Metadata, misplaced.metadata(), encode_string(0, b"x"));
     });
+}
+
+#[test]
+fn wrong_counts_of_bytes_and_deadlines_are_found() {
+    finds("counts 99 bytes, but 8 are stored", |batch| {
+        let mut record = Header::new(KeyType::Set, version()).with_size(2);
+        record.bytes = Count::Exact(Wrapping(99));
+        batch.put(Metadata, user("colours").metadata(), record.encode());
+    });
+    let counted = |bytes, expiring| {
+        move |batch: &mut Batch<'_>| {
+            batch.put(Metadata, user("greeting").metadata(), encode_string(0, b"hi"));
+            let usage =
+                Usage { bytes: Wrapping(bytes), expiring: Wrapping(expiring), ..Usage::default() };
+            let record = SlotRecord { keys: 1, usage: Count::Exact(usage) };
+            batch.put(SlotStats, key::slot_stats(user("greeting").slot, 0), record.encode());
+        }
+    };
+    assert!(verify(&changed(counted(10, 0)).0, &mut |_| {}).problems.is_empty());
+    finds("number of bytes is 11, but the keys have 10", counted(11, 0));
+    finds("number of keys with a deadline is 1, but the keys have 0", counted(10, 1));
 }
 
 #[test]

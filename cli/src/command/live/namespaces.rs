@@ -72,7 +72,7 @@ pub(super) struct Namespaces {
     namespaces: Vec<NamespaceView>,
     /// Namespace 0, if it has no record among those and a store has told its bytes.
     default: Option<NamespaceView>,
-    /// Whether the stored bytes are estimates, because a store is measuring or unreachable.
+    /// Whether the stored bytes lack keys that await their count, or a store is unreachable.
     is_estimate: bool,
 }
 
@@ -94,7 +94,7 @@ impl Namespaces {
         }
         for view in list.default.iter_mut().chain(&mut list.namespaces) {
             let own = stored.namespaces.iter().find(|it| it.namespace == view.id);
-            let bytes = own.map_or(0, |it| it.measured.saturating_add(it.assumed));
+            let bytes = own.map_or(0, |it| it.measured);
             view.stored_bytes = Some(Number(bytes));
             if let Some(default) = own.filter(|_| view.id == 0) {
                 view.maxmemory = Number(default.maxmemory);
@@ -129,7 +129,7 @@ impl Answer for Namespaces {
             table(&rows, page);
         }
         if self.is_estimate {
-            page.dim("The stored bytes are estimates: a store is still measuring, or unreachable.");
+            page.dim("Stored bytes are incomplete: keys await counting, or a store is down.");
         }
     }
 

@@ -52,6 +52,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
             ("5.0.0", "Accepts `ABSTTL`."),
             ("5.0.0", "Accepts `IDLETIME` and `FREQ`."),
         ],
+        roles: &[RestoresUse],
         is_leader_only: Some(|args| args.get(3).is_some_and(|it| may_be_json(it))),
         events: Some(restore_events);
 };
@@ -93,18 +94,37 @@ fn unencodable(_: neokv_rdb::Error) -> CommandError {
     CommandError::Damaged(DecodeError::Invalid { what: "value", why: "it cannot be serialised" })
 }
 
-/// The options of RESTORE. IDLETIME and FREQ are only checked: accesses are not tracked.
+/// What RESTORE says of the earlier use of its key. Apply ignores it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RestoredUse {
+    /// The option IDLETIME.
+    pub idle_seconds: Option<u64>,
+    /// The option FREQ.
+    pub frequency: Option<u8>,
+}
+
+impl RestoredUse {
+    /// That of a call of RESTORE. Invalid options say nothing.
+    pub fn of(args: &Args) -> RestoredUse {
+        Options::parse(args::rest(args, 4)).unwrap_or_default().used
+    }
+}
+
+/// The options of RESTORE.
 #[derive(Default)]
 struct Options {
     replace: bool,
     is_absolute: bool,
     offset: Option<u64>,
+    used: RestoredUse,
 }
 
 impl Options {
     fn parse(mut words: &Args) -> Result<Options, CommandError> {
-        let (mut options, mut has_idle, mut has_frequency) = (Options::default(), false, false);
+        let mut options = Options::default();
         loop {
+            let has_idle = options.used.idle_seconds.is_some();
+            let has_frequency = options.used.frequency.is_some();
             words = match words {
                 [] if options.replace && options.offset.is_some() => {
                     return Err(CommandError::Syntax);
@@ -119,16 +139,16 @@ impl Options {
                     rest
                 }
                 [name, seconds, rest @ ..] if args::is(name, "IDLETIME") && !has_frequency => {
-                    unsigned(seconds, "ERR Invalid IDLETIME value, must be >= 0")?;
-                    has_idle = true;
+                    let seconds = unsigned(seconds, "ERR Invalid IDLETIME value, must be >= 0")?;
+                    options.used.idle_seconds = Some(seconds);
                     rest
                 }
                 [name, frequency, rest @ ..] if args::is(name, "FREQ") && !has_idle => {
-                    if !(0..=255).contains(&number::integer(frequency)?) {
+                    let Ok(frequency) = u8::try_from(number::integer(frequency)?) else {
                         let text = "ERR Invalid FREQ value, must be >= 0 and <= 255";
                         return Err(CommandError::custom(text));
-                    }
-                    has_frequency = true;
+                    };
+                    options.used.frequency = Some(frequency);
                     rest
                 }
                 [name, offset, rest @ ..] if args::is(name, "APPEND") => {
@@ -147,7 +167,7 @@ fn unsigned(word: &[u8], if_negative: &'static str) -> Result<u64, CommandError>
 
 fn restore(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let [_, key, ttl, payload, options @ ..] = args else { return Err(CommandError::Syntax) };
-    let Options { replace, is_absolute, offset } = Options::parse(options)?;
+    let Options { replace, is_absolute, offset, .. } = Options::parse(options)?;
     if !replace && offset.is_none() && tx.view().exists(key)? {
         return Err(CommandError::custom(BUSY_KEY));
     }

@@ -10,7 +10,6 @@ use neokv_resp::Reply;
 
 use super::declare::commands;
 use super::{Args, Command, CommandResult, args};
-use crate::error::CommandError;
 use crate::keyspace::Tx;
 
 /// The command.
@@ -45,11 +44,8 @@ fn evict(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let view = tx.view();
     let user = view.user_key(key);
     // A client's write would wait for the lock. Here another key will do as well.
-    if view.read().may_be_locked(user.slot) {
-        match view.check_lock(&user) {
-            Err(CommandError::Locked(_)) => return Ok(Reply::Integer(0)),
-            checked => checked?,
-        }
+    if view.is_locked(&user)? {
+        return Ok(Reply::Integer(0));
     }
     let record = view.read().get(Family::Metadata, &user.metadata())?;
     let is_unchanged = record.is_some_and(|record| spelled(&record) == *expected);

@@ -224,8 +224,8 @@ pub fn remove_parts(
                 tx.delete_field(from, subkey, expire_ms)?;
                 removed += 1;
             }
-        } else if tx.view().has_part(from, subkey)? {
-            tx.delete_part(from, subkey)?;
+        } else if let Some(length) = tx.view().stored_length(from, subkey)? {
+            tx.remove_part(from, subkey, length)?;
             from.shrink()?;
             removed += 1;
         }

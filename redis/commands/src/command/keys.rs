@@ -40,6 +40,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Generic;
         "Count how many of the given keys exist, and mark them as used for eviction.",
         keys: &[all(&[Ro])],
         arguments: &[KEYS],
+        roles: &[Touches],
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"];
     "type", 2, Read(kind, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Return a key's data type, or 'none' if the key is missing.",

@@ -18,6 +18,7 @@ pub mod bitmap;
 pub mod blocking;
 mod bloom;
 mod call_keys;
+pub mod count;
 pub mod declare;
 pub mod documents;
 pub mod dump;

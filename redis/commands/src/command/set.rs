@@ -112,7 +112,7 @@ fn sadd(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 fn add(tx: &mut Tx<'_>, set: &mut OpenKey, member: &[u8]) -> Result<bool, CommandError> {
     let is_new = set.is_empty() || !tx.view().has_part(set, member)?;
     if is_new {
-        tx.put_part(set, member, b"")?;
+        tx.replace_part(set, member, b"", None)?;
         set.grow()?;
     }
     Ok(is_new)
@@ -194,7 +194,7 @@ fn pop_many(tx: &mut Tx<'_>, key: &Bytes, count: u64, scanned: &Scanned) -> Comm
         if tx.remove_by_rewrite(&mut set, &chosen)?.is_none() {
             // They have just been read, so nobody needs to look for them.
             for member in &chosen {
-                tx.delete_part(&set, member)?;
+                tx.remove_part(&set, member, 0)?;
                 set.shrink()?;
             }
         }

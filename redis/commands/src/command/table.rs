@@ -68,6 +68,7 @@ const INTERNAL: &[&[Command]] = &[
     super::zset::index::COMMANDS,
     super::json::splice::COMMANDS,
     super::evict::COMMANDS,
+    super::count::COMMANDS,
     super::journal::COMMANDS,
     super::spanning::COMMANDS,
 ];

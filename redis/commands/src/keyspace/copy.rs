@@ -6,9 +6,10 @@
 //! besides the batch.
 
 use bytes::Bytes;
+use neokv_encoding::count::Signed;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, prefix_end};
-use neokv_encoding::metadata::{KeyRecord, KeyType};
+use neokv_encoding::metadata::{KeyRecord, KeyType, Weight};
 use neokv_engine::{Direction, KeyRange};
 
 use super::view::Stored;
@@ -37,10 +38,10 @@ impl Tx<'_> {
             KeyRecord::Parts(meta) => {
                 let from =
                     OpenKey::new(self.view().user_key(source), meta, Stored::default(), true);
-                let meta = meta.with_version(self.version());
+                let mut meta = self.renewed(meta);
                 let to = OpenKey::new(target.clone(), meta, stored, false);
                 self.check_room(&to)?;
-                self.copy_rows(Family::Subkey, &from, &to)?;
+                meta.bytes = meta.bytes.plus(self.copy_rows(Family::Subkey, &from, &to)?);
                 if meta.kind == KeyType::Zset {
                     self.copy_rows(Family::ZsetScore, &from, &to)?;
                 }
@@ -67,12 +68,14 @@ impl Tx<'_> {
         Ok(())
     }
 
+    /// Returns the bytes that the rows have as elements.
     fn copy_rows(
         &mut self,
         family: Family,
         from: &OpenKey,
         to: &OpenKey,
-    ) -> Result<(), CommandError> {
+    ) -> Result<Signed, CommandError> {
+        let mut copied = Signed::default();
         let mut next = Some(from.prefix.clone());
         while let Some(start) = next.take() {
             let range = KeyRange::new(start, prefix_end(&from.prefix));
@@ -89,9 +92,10 @@ impl Tx<'_> {
             }
             drop(rows);
             for (suffix, value) in run {
+                copied += Weight::of_element(to.meta.kind, &suffix, value.len());
                 self.put_in(family, to, &suffix, value)?;
             }
         }
-        Ok(())
+        Ok(copied)
     }
 }

@@ -150,7 +150,7 @@ impl<'a> View<'a> {
     /// The expiry of a stored field, even if it has passed; `None` if the field is not stored.
     fn stored_field(&self, hash: &OpenKey, field: &[u8]) -> Result<Option<u64>, CommandError> {
         match self.stored_expiry(hash, field)? {
-            0 => Ok(self.is_stored(hash, field)?.then_some(0)),
+            0 => Ok(self.stored_length(hash, field)?.map(|_| 0)),
             ms => Ok(Some(ms)),
         }
     }
@@ -187,20 +187,26 @@ impl Tx<'_> {
         (field, value): (&[u8], &[u8]),
         expire_ms: Option<u64>,
     ) -> Result<bool, CommandError> {
-        let stored = if hash.is_empty() { None } else { self.view().stored_field(hash, field)? };
-        self.put_part(hash, field, value)?;
-        if stored.is_none() {
+        let mut old_length = None;
+        let mut old_ms = 0;
+        if !hash.is_empty() {
+            let view = self.view();
+            old_ms = view.stored_expiry(hash, field)?;
+            old_length = view.stored_length(hash, field)?;
+        }
+        self.replace_part(hash, field, value, old_length)?;
+        let is_new = old_length.is_none() && old_ms == 0;
+        if is_new {
             hash.grow()?;
         }
-        let old_ms = stored.unwrap_or(0);
         if old_ms == 0 && expire_ms.is_none_or(|ms| ms == 0) {
-            return Ok(stored.is_none());
+            return Ok(is_new);
         }
         let has_expired = self.view().is_expired(old_ms);
         self.note_expired_fields(has_expired.into());
         let kept_ms = if has_expired { 0 } else { old_ms };
         self.move_field_expiry(hash, field, old_ms, expire_ms.unwrap_or(kept_ms))?;
-        Ok(stored.is_none() || has_expired)
+        Ok(is_new || has_expired)
     }
 
     /// Removes a stored field that has this expiry. The caller saves the hash.
@@ -252,6 +258,7 @@ impl Tx<'_> {
         if hash.counts_subkeys() {
             self.write_counted(hash, field, None)?;
         } else if !self.delete_packed(hash, field)? {
+            self.count_write(hash, field, None)?;
             self.delete_row(Family::Subkey, &hash.row(field));
         }
         self.drop_field_expiry(hash, field, expire_ms)?;

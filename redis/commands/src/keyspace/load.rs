@@ -103,6 +103,6 @@ impl Tx<'_> {
         if self.view().has_part(rows, name)? {
             return Err(bad_format());
         }
-        self.put_part(rows, name, value)
+        self.replace_part(rows, name, value, None)
     }
 }

@@ -19,7 +19,7 @@
 //!   string format.
 //! * [`Tx`] writes, inside apply. It keeps the two things that follow from the metadata records
 //!   exactly in step with them: one `expire` row for every record with an expiry and no others, and
-//!   the Region's number of keys.
+//!   the counts of keys and bytes in each slot.
 //! * [`Blob`] is a string, or where its chunks are.
 //! * [`OpenKey`] is an open hash, set, list or sorted set: its header, and the version that
 //!   separates its rows from those of everything that had the same name before. Deleting a

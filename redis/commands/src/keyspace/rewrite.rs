@@ -37,6 +37,7 @@
 
 use bytes::Bytes;
 use neokv_encoding::double;
+use neokv_encoding::family::Family;
 use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 
@@ -124,13 +125,14 @@ impl Tx<'_> {
         survivors: Survivors,
     ) -> Result<(), CommandError> {
         let size = survivors.count();
-        let meta = c.meta.with_version(self.version()).with_size(size);
+        let meta = self.renewed(c.meta).with_size(size);
         *c = OpenKey::new(c.key.clone(), meta.with_rank_index(false), c.stored, false);
         for (subkey, value) in survivors.rows {
             if c.meta.kind == KeyType::Zset {
                 self.index_score(c, double::decode_value(&value)?, &subkey)?;
             }
-            self.put_owned_part(c, &subkey, value)?;
+            self.count_element(c, &subkey, None, Some(value.len()))?;
+            self.put_in(Family::Subkey, c, &subkey, value)?;
         }
         Ok(())
     }

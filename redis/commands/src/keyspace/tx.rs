@@ -5,7 +5,8 @@
 //!
 //! * a record that expires, or whose fields do, has exactly one row in family `expire`, with the
 //!   earliest such time; others have none. Only [`Tx::clear`] may leave rows without a record;
-//! * the number of keys of each slot is exactly the number of its records;
+//! * the counts of each slot are exactly those of its records, and the count of a collection is
+//!   that of its rows ([`counting`]);
 //! * a rank index counts exactly the stored members of its collection;
 //! * a string of the older format is gone once its key has been written;
 //! * a command that writes too much fails when it does, and whatever it wrote is undone;
@@ -19,22 +20,26 @@
 
 mod changes;
 mod clear;
+mod counting;
 mod import;
 mod indexes;
 mod packing;
+mod parts;
 pub(super) mod purge;
 mod spanning;
 
 use bytes::Bytes;
+use neokv_encoding::count::Signed;
+use neokv_encoding::double;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Cause;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::{Header, KeyRecord, KeyType, PackLimit, Packed};
+use neokv_encoding::metadata::{Header, KeyRecord, KeyType, PackLimit, Packed, Weight};
 use neokv_encoding::slot::SlotRange;
-use neokv_encoding::slot_stats::SlotStats;
-use neokv_encoding::{double, key};
+use neokv_encoding::slot_stats::Usage;
 use neokv_raftstore::{DataChange, SplitMix64};
 
+use self::counting::Resize;
 use super::packed::Edit;
 use super::ranks::Editor;
 use super::view::Stored;
@@ -71,6 +76,10 @@ pub struct Tx<'a> {
     pack_limit: Option<PackLimit>,
     /// The packed collections that it has changed.
     edits: Vec<Edit>,
+    /// The collections in rows whose records lack a change of their bytes.
+    resizes: Vec<Resize>,
+    /// Whether it has written the record of a collection that a handler may have open.
+    has_recounted: bool,
     /// Whether anything has been written, and therefore a savepoint set.
     dirty: bool,
     /// Whether its changes leave watches intact.
@@ -108,6 +117,8 @@ impl<'a> Tx<'a> {
             level: neokv_encoding::level::MAX,
             pack_limit: None,
             edits: Vec::new(),
+            resizes: Vec::new(),
+            has_recounted: false,
             dirty: false,
             spares_watches: false,
             spares_waiters: false,
@@ -261,72 +272,20 @@ impl<'a> Tx<'a> {
         Ok(opened)
     }
 
-    /// Stores a subkey. The handler counts: only it changes `size`.
-    pub fn put_part(
-        &mut self,
-        c: &OpenKey,
-        subkey: &[u8],
-        value: &[u8],
-    ) -> Result<(), CommandError> {
-        if self.put_packed(c, (subkey, value))? {
-            return Ok(());
-        }
-        if c.counts_subkeys() {
-            self.note_change(&c.key);
-            return self.write_counted(c, subkey, Some(value));
-        }
-        self.put_owned_part(c, subkey, value.to_vec())
-    }
-
-    /// Stores a row of family `subkey`, of a key that is not packed.
-    pub(super) fn put_owned_part(
-        &mut self,
-        c: &OpenKey,
-        subkey: &[u8],
-        value: Vec<u8>,
-    ) -> Result<(), CommandError> {
-        self.put_in(Family::Subkey, c, subkey, value)
-    }
-
-    /// Stores a row of `c`, given what follows the prefix in its key.
-    pub(super) fn put_in(
-        &mut self,
-        family: Family,
-        c: &OpenKey,
-        suffix: &[u8],
-        value: Vec<u8>,
-    ) -> Result<(), CommandError> {
-        self.build_row(c, None, suffix);
-        self.mark();
-        self.source.batch.put(family, &self.scratch, value);
-        self.check()
-    }
-
-    /// Removes a subkey.
-    pub fn delete_part(&mut self, c: &OpenKey, subkey: &[u8]) -> Result<(), CommandError> {
-        if self.delete_packed(c, subkey)? {
-            return Ok(());
-        }
-        if c.counts_subkeys() {
-            self.note_change(&c.key);
-            return self.write_counted(c, subkey, None);
-        }
-        self.build_row(c, None, subkey);
-        self.mark();
-        self.source.batch.delete(Family::Subkey, &self.scratch);
-        self.check()
-    }
-
     /// Writes the header of a collection; without elements, deletes the key, unless it is a stream.
     pub fn store(&mut self, mut c: OpenKey) -> Result<(), CommandError> {
         self.save_ranks(&c)?;
         self.summarize_fields(&mut c)?;
+        if self.has_recounted {
+            self.reload_count(&mut c)?;
+        }
         if self.store_packed(&c)? {
             return Ok(());
         }
         if c.is_empty() && c.meta.kind != KeyType::Stream {
             self.drop_record(&c.key, c.stored)?;
         } else if c.saved.as_ref() != Some(&c.meta) {
+            c.meta.bytes = c.meta.bytes.plus(self.take_resize(&c));
             self.put_header(&c.key, c.stored, &c.meta)?;
         }
         Ok(())
@@ -338,7 +297,18 @@ impl<'a> Tx<'a> {
         let is_packed =
             Packed::holds(kind) && self.pack_limit.is_some_and(|limit| limit.admits(1, 0));
         let packed = is_packed.then(|| Packed::empty(kind, version));
-        OpenKey { packed, ..OpenKey::new(user, Header::new(kind, version), stored, false) }
+        let header = self.renewed(Header::new(kind, version));
+        OpenKey { packed, ..OpenKey::new(user, header, stored, false) }
+    }
+
+    /// A header with this command's version, of which no row is written or counted yet.
+    #[inline]
+    pub(super) fn renewed(&self, header: Header) -> Header {
+        let mut header = header.with_version(self.source.version);
+        if !header.kind.is_blob() {
+            header.bytes = self.new_count(Signed::default());
+        }
+        header
     }
 
     /// What stands under a key, and its type.
@@ -383,10 +353,13 @@ impl<'a> Tx<'a> {
         if stored.v1 {
             self.delete_row(Family::Subkey, &user.v1_string());
         }
-        if !stored.record {
-            self.count_key(user, 1)?;
+        let value_bytes = Weight::bytes_of(&record);
+        let has_other_expiry = (stored.expire_ms, stored.cause) != (expire_ms, cause);
+        if !stored.record || stored.value_bytes != value_bytes || has_other_expiry {
+            let usage = Usage::of_key(&user.key, value_bytes, (expire_ms != 0).then_some(cause));
+            self.count_key(user, stored.usage(user), Some(usage))?;
         }
-        if (stored.expire_ms, stored.cause) != (expire_ms, cause) {
+        if has_other_expiry {
             if stored.expire_ms != 0 {
                 self.delete_row(Family::Expire, &user.expire(stored.expire_ms));
             }
@@ -415,24 +388,11 @@ impl<'a> Tx<'a> {
             self.delete_row(Family::Subkey, &user.v1_string());
         }
         if stored.record {
-            self.count_key(user, -1)?;
+            self.count_key(user, stored.usage(user), None)?;
             self.delete_row(Family::Metadata, &user.metadata());
         }
         if stored.expire_ms != 0 {
             self.delete_row(Family::Expire, &user.expire(stored.expire_ms));
-        }
-        Ok(())
-    }
-
-    /// Changes the number of keys of the key's slot. The row is one like any other: a command that
-    /// is undone takes its change back with it.
-    fn count_key(&mut self, user: &UserKey, change: i64) -> Result<(), CommandError> {
-        let row = key::slot_stats(user.slot, user.namespace);
-        let before = self.view().in_namespace(user.namespace).slot_keys(user.slot)?;
-        // A damaged number of keys is no reason to stop a Region.
-        match before.saturating_add_signed(change) {
-            0 => self.delete_row(Family::SlotStats, &row),
-            keys => self.put_row(Family::SlotStats, &row, SlotStats { keys }.encode()),
         }
         Ok(())
     }

@@ -23,9 +23,9 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::{Cause, Deadlines};
 use neokv_encoding::key::{self, UserKey};
-use neokv_encoding::metadata::{self, KeyRecord, KeyType};
+use neokv_encoding::metadata::{self, KeyRecord, KeyType, Weight};
 use neokv_encoding::slot::{SLOTS, SlotRange};
-use neokv_encoding::slot_stats::SlotStats;
+use neokv_encoding::slot_stats::{SlotStats, Usage};
 use neokv_encoding::{DecodeError, v1};
 use neokv_engine::{Direction, KeyRange, Read, Slice};
 use neokv_raftstore::SplitMix64;
@@ -99,9 +99,18 @@ pub(super) struct Stored {
     pub cause: Cause,
     /// A client can see the key.
     pub live: bool,
+    /// The bytes of the record's value, unless that is not counted yet.
+    pub value_bytes: Option<u64>,
 }
 
 impl Stored {
+    /// What its record adds to the counts of its slot, if it has one.
+    #[inline]
+    pub fn usage(&self, user: &UserKey) -> Option<Usage> {
+        let expiry = (self.expire_ms != 0).then_some(self.cause);
+        self.record.then(|| Usage::of_key(&user.key, self.value_bytes, expiry))
+    }
+
     pub fn has_expiring_fields(&self) -> bool {
         self.cause != Cause::Key
     }
@@ -139,10 +148,13 @@ impl HeaderRow<'_> {
     /// What a write must know.
     #[inline]
     pub fn stored(&self, deadlines: Deadlines, live: bool) -> Stored {
-        let (expire_ms, cause) = (deadlines.purge_ms(), deadlines.cause());
+        let stored = Stored { cause: deadlines.cause(), live, ..Stored::default() };
         match self {
-            HeaderRow::Record(_) => Stored { record: true, v1: false, expire_ms, cause, live },
-            HeaderRow::V1(_) => Stored { record: false, v1: true, expire_ms: 0, cause, live },
+            HeaderRow::Record(bytes) => {
+                let value_bytes = Weight::bytes_of(bytes);
+                Stored { record: true, expire_ms: deadlines.purge_ms(), value_bytes, ..stored }
+            }
+            HeaderRow::V1(_) => Stored { v1: true, ..stored },
         }
     }
 }

@@ -44,7 +44,7 @@ pub struct Written<'a> {
 pub trait WriteBatch: Read {
     /// Stores a row.
     fn put(&mut self, family: Family, key: &[u8], value: Vec<u8>);
-    /// Stores the row of an element that was packed until now. To the journal that is no change.
+    /// Stores a row that is no change to the journal: a count, or an element that was packed.
     fn put_moved(&mut self, family: Family, key: &[u8], value: Vec<u8>) {
         self.put(family, key, value);
     }

@@ -167,11 +167,11 @@ pub(crate) const COMMANDS: &[Command] = commands! { Connection;
                     "    Sets or clears the 'e' flag in CLIENT LIST; no other effect.",
                 ];
             "client|no-touch", 3, session!(no_touch), [NoScript Loading Stale], "7.2.0", "O(1)",
-                "Set or clear the 'T' flag shown by CLIENT LIST; it has no other effect.",
+                "Keep this connection's commands, except TOUCH, from counting as uses of keys.",
                 arguments: &[one_of("enabled", &[token("ON"), token("OFF")])],
                 help: &[
                     "NO-TOUCH (ON|OFF)",
-                    "    Sets or clears the 'T' flag in CLIENT LIST; no other effect.",
+                    "    When on, only TOUCH counts as a use of a key for eviction.",
                 ];
             "client|pause", -3, session!(admin::pause), [Admin NoScript Loading Stale], "2.9.50",
                 "O(1)",

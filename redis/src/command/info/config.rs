@@ -61,8 +61,9 @@ const REDIS_LEVELS: [(&str, Level); 3] =
 /// Addresses that CONFIG SET may add to those of `--bind`.
 const MOST_ADDED: usize = 16;
 
-/// How long CONFIG SET of `maxmemory` waits until the stored bytes are measured.
-const CENSUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The options that CONFIG SET stores in the catalog.
+pub(crate) const STORED_OPTIONS: [&str; 5] =
+    [EventClasses::OPTION, RETENTION, SIZE, BYTES_OPTION, POLICY_OPTION];
 
 /// CONFIG.
 pub(crate) const COMMANDS: &[Command] = commands! { Server;
@@ -140,10 +141,12 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     };
     let has_retention = changes.section(SETTINGS).any(|(name, _)| name == RETENTION);
     let feed = has_retention.then(|| Arc::clone(services.feed()));
-    let has_limit = changes.section(SETTINGS).any(|(name, _)| name == BYTES_OPTION);
-    let maxmemory = has_limit.then(|| Arc::clone(&services.maxmemory));
-    // No client's rights depend on settings, so a store may learn of them later.
-    let changed = audited_until(cx.host, audit::actor(cx.session), Until::Sent, move |catalog| {
+    // No client's rights depend on settings, so a store may learn of them later. But none may go on
+    // evicting by a limit that was lifted.
+    let is_limit = |name: &str| matches!(name, BYTES_OPTION | POLICY_OPTION);
+    let has_limit = changes.section(SETTINGS).any(|(name, _)| is_limit(name));
+    let until = if has_limit { Until::Binding } else { Until::Sent };
+    let changed = audited_until(cx.host, audit::actor(cx.session), until, move |catalog| {
         catalog.merge_from(&changes);
         Ok(())
     });
@@ -153,10 +156,6 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
                 // So that the client's next write has a record.
                 if let Some(feed) = feed {
                     feed.settle().await;
-                }
-                // So that the limit holds for the client's next write, unless there is much data.
-                if let Some(maxmemory) = maxmemory.filter(|it| it.has_limits()) {
-                    maxmemory.settle(&[OPEN_NAMESPACE], CENSUS_TIMEOUT).await;
                 }
                 set_local()
             }
@@ -373,10 +372,6 @@ impl<'a> Configuration<'a> {
             if let Some(value) = parameter.and_then(|it| Some((it, it.parse(&text).ok()?))) {
                 values.push(value);
             } else if let (EventClasses::OPTION, Ok(classes)) = (name, EventClasses::parse(&text)) {
-                let option = &self.settings.config.notify_keyspace_events;
-                if !option.is_empty() && EventClasses::parse(option) != Ok(classes) {
-                    tracing::warn!(%classes, "CONFIG SET overrides --notify-keyspace-events");
-                }
                 self.services.events.set(classes);
             } else if let Some(value) =
                 self.stored_option(name.as_bytes()).and_then(|it| it.kind.parse(&text))
@@ -405,7 +400,7 @@ impl<'a> Configuration<'a> {
     /// The option of this name, if the catalog may override it.
     fn stored_option(&self, name: &[u8]) -> Option<&ConfigOption> {
         let option = self.option(name)?.option;
-        matches!(option.name, RETENTION | SIZE | BYTES_OPTION | POLICY_OPTION).then_some(option)
+        STORED_OPTIONS.contains(&option.name).then_some(option)
     }
 
     /// The name and value to keep for one pair; `None` if the value is the only one allowed.

@@ -119,8 +119,7 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
         "Persistence" => saves(activity, out),
         "Stats" => stats_activity(activity, out),
         "NeoKV" => {
-            let counted = activity.expiring.values().map(|it| it.is_exact).reduce(|a, b| a && b);
-            out.put("expires_exact", u8::from(counted.unwrap_or(facts.expires.exact)));
+            out.put("expires_exact", u8::from(facts.expires.exact && !activity.has_uncounted_keys));
             out.put("cross_region_enabled", u8::from(activity.may_span));
             out.put("cross_region_locks", activity.locks);
             out.put("cross_region_refusals", activity.cross_region.map_or(0, |(count, _)| count));
@@ -439,10 +438,9 @@ fn rocksdb(source: &InfoSource<'_>, out: &mut Lines) {
 }
 
 fn keyspace(facts: &Facts, activity: &Activity, out: &mut Lines) {
-    let expires = activity.expiring.get(&0).map_or(facts.expires.count, |it| it.keys);
-    let first = (&0, &(facts.keys, expires));
+    let first = (&0, &(facts.keys, facts.expires.count));
     for (index, &(keys, expires)) in [first].into_iter().chain(&activity.databases) {
-        let avg_ttl = activity.expiring.get(index).map_or(0, |it| it.avg_ttl_ms);
+        let avg_ttl = activity.avg_ttls_ms.get(index).unwrap_or(&0);
         let mut line = format!("keys={keys},expires={},avg_ttl={avg_ttl}", expires.min(keys));
         // Valkey's name and that of Redis 7.4. Without field expiry, the line is that of Redis 7.2.
         if let Some(hashes @ 1..) = activity.expiring_hashes.get(index).map(|it| keys.min(*it)) {

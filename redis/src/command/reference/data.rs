@@ -22,7 +22,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "Accepts RDB versions up to 14, 15 from format level 10 on, and Valkey's 80, but no \
          [unsupported data](migrate.md#unsupported-and-converted-data). \
          There is no `rdb-version-check`. \
-         `IDLETIME` and `FREQ` have no effect. `APPEND offset` adds the payload to an existing \
+         `APPEND offset` adds the payload to an existing \
          value of that size, and does nothing if the value is already larger. Fields that expire \
          do not count, and a payload that may hold some is applied again.",
     ),

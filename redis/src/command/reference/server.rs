@@ -32,7 +32,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "Returns 0 for a client that is blocked in `WAIT` or `WAITAOF`, and leaves it blocked. It \
          may answer before `INFO commandstats` counts the unblocked command.",
     ),
-    ("client|no-evict client|no-touch", "Only sets a flag in `CLIENT LIST`."),
+    ("client|no-evict", "Only sets a flag in `CLIENT LIST`."),
     (
         "client|setinfo client|no-touch",
         "From Redis 7.2; supported because client libraries send it when they connect.",
@@ -64,8 +64,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "info",
         "Adds the sections `neokv`, `raft` and `rocksdb`. A count of what never happens here, \
          such as forks, is 0. A field without a true value is omitted, such as those about the \
-         build, the event loop, the memory of Lua, key sizes and latency percentiles. `expires` \
-         may be [an estimate](monitoring.md#info-cluster-info-and-ping). \
+         build, the event loop, the memory of Lua, key sizes and latency percentiles. \
          `rdb_changes_since_last_save` counts write commands since \
          the last save or start; they are in the log already. \
          A tenant sees \

@@ -40,15 +40,15 @@ metrics_table! {
         "Size of the live keys and values in this store's Regions, before compression.",
         |f| f.stored.bytes;
     "neokv_stored_bytes_complete", WholeGauge,
-        "0 while some keys are not measured yet, or this store lacks a recent report of another. \
-        The stored bytes are then estimates.",
+        "0 while keys of an earlier release are not counted yet, or this store lacks a recent \
+        report of another.",
         |f| u64::from(f.namespaces.iter().all(|it| it.stored.is_complete));
     "neokv_maxmemory_used_percent", WholeGauge,
         "Stored bytes as a percentage of maxmemory, for the fullest namespace with noeviction.",
         |f| f.stored.fullest_percent;
     "neokv_keys", WholeGauge,
         "Keys in this store's Regions, including expired keys not yet deleted.", |f| f.keys;
-    "neokv_keys_with_expiry", WholeGauge, "Keys with a TTL; estimated when there are many.",
+    "neokv_keys_with_expiry", WholeGauge, "Keys with a TTL in this store's Regions.",
         |f| f.expires.count;
     "neokv_memory_allocated_bytes", WholeGauge,
         "Memory allocated by the process, including RocksDB.",

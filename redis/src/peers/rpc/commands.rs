@@ -30,15 +30,17 @@ pub(crate) struct Requester {
     pub(crate) user: Option<Box<User>>,
     /// Whether the client caches, and needs to know which keys were read.
     pub(crate) report_keys: bool,
+    /// Whether the calls of its scripts are no uses of their keys.
+    pub(crate) no_touch: bool,
     /// Of the Commit of a spanning transaction: what that has published.
     pub(crate) messages: Vec<Message>,
 }
 
 impl Requester {
     /// `None` for an ordinary client.
-    pub(crate) fn new(user: Option<Box<User>>, report_keys: bool) -> Option<Requester> {
-        let is_special = user.is_some() || report_keys;
-        is_special.then_some(Requester { user, report_keys, messages: Vec::new() })
+    pub(crate) fn new(user: Option<Box<User>>, report_keys: bool, no_touch: bool) -> Option<Self> {
+        let is_special = user.is_some() || report_keys || no_touch;
+        is_special.then_some(Requester { user, report_keys, no_touch, messages: Vec::new() })
     }
 }
 
@@ -46,6 +48,7 @@ impl Request {
     pub(crate) fn set_requester(&mut self, requester: &Requester) {
         self.user.clone_from(&requester.user);
         self.report_keys = requester.report_keys;
+        self.no_touch = requester.no_touch;
     }
 }
 
@@ -74,7 +77,9 @@ impl Requests {
     pub(crate) fn parse(self) -> Result<Vec<(Forwarded, Option<Requester>)>, FormatError> {
         let mut reader = RespReader::new(self.commands);
         let mut all = Vec::with_capacity(self.requests.len());
-        for Request { is_transaction, namespaces, watches, user, report_keys } in self.requests {
+        for request in self.requests {
+            let Request { is_transaction, namespaces, watches, user, report_keys, no_touch } =
+                request;
             let forwarded = if is_transaction {
                 let commands = namespaces.into_iter().map(|it| Ok((it, reader.command()?)));
                 let commands = commands.collect::<Result<_, FormatError>>()?;
@@ -82,7 +87,7 @@ impl Requests {
             } else {
                 Forwarded::Command(reader.command()?)
             };
-            all.push((forwarded, Requester::new(user, report_keys)));
+            all.push((forwarded, Requester::new(user, report_keys, no_touch)));
         }
         reader.end()?;
         Ok(all)

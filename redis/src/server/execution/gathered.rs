@@ -208,7 +208,8 @@ impl WritesInOrder {
     /// here, under the grant that has admitted it.
     #[inline]
     pub(super) fn attach_requesters(&self, session: &Session, groups: &mut [Proposal<'_>]) {
-        if session.user().is_none() && !self.report_keys {
+        let no_touch = session.client.is_no_touch();
+        if session.user().is_none() && !self.report_keys && !no_touch {
             return;
         }
         let rules = OnceCell::new();
@@ -216,7 +217,7 @@ impl WritesInOrder {
             let requesters = group.places.iter().zip(&group.commands).map(|(place, request)| {
                 let running = self.writes.get(*place).map_or("", |it| it.call.command.name);
                 let user = ScriptUser::of_request((session, &rules), request, running);
-                Requester::new(user, self.report_keys)
+                Requester::new(user, self.report_keys, no_touch)
             });
             group.attach(Attachments::new(requesters));
         }

@@ -18,7 +18,7 @@ use crate::server::remote::{Origin, RemoteLeader};
 use crate::server::routing::destination::descriptor_of;
 use crate::server::routing::scope;
 use crate::server::spanning::waits;
-use crate::server::{Context, report};
+use crate::server::{Context, report, stored_bytes};
 use crate::session::Session;
 use crate::state::facts::{Activity, Facts, TenantActivity};
 use crate::state::host::Host;
@@ -34,8 +34,8 @@ const FEW_REGIONS: usize = 16;
 /// How long INFO waits for this store's disk, before it leaves out the keys.
 const DISK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the INFO that starts the census of stored bytes waits for it.
-const FIRST_CENSUS: Duration = Duration::from_millis(100);
+/// How long the first INFO waits for the bytes that other stores have.
+const FIRST_REPORTS: Duration = Duration::from_millis(100);
 
 /// The reply to the INFO in `args`.
 pub(crate) async fn reply(
@@ -46,16 +46,17 @@ pub(crate) async fn reply(
     let (context, owner) = (Arc::clone(&link.context), session.namespace());
     let shows_keys = info::shows_keys(args);
     let mut is_settled = true;
-    if shows_keys && waits::has_locks(&context) {
+    if (shows_keys || info::shows("Memory", args)) && waits::has_locks(&context) {
         let settling = waits::before_count(&context, owner, Instant::now() + TIMEOUT);
         is_settled = link.while_open(settling).await?.is_ok();
     }
-    if info::shows("Memory", args) && context.services.maxmemory.ask() {
-        // Small data sets are measured by then, and for large ones there is an estimate.
-        link.while_open(context.services.maxmemory.settle(&[owner], FIRST_CENSUS)).await?;
+    let shows_bytes = info::shows("Memory", args);
+    if shows_bytes && context.reports.ask() {
+        let asking = tokio::time::timeout(FIRST_REPORTS, stored_bytes::refresh(&context));
+        let _as_far_as_they_answer = link.while_open(asking).await?;
     }
     let counting = tokio::time::timeout(DISK_TIMEOUT, count(&context, owner));
-    let counted = match shows_keys || info::shows("NeoKV", args) {
+    let counted = match shows_keys || shows_bytes || info::shows("NeoKV", args) {
         true => link.while_open(counting).await?.ok().flatten(),
         false => None,
     };

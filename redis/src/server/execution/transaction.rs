@@ -311,6 +311,9 @@ fn plan(
                 }
             }
             (_, Some(namespace)) => {
+                if services.maxmemory.has_limits() {
+                    services.touch(namespace, command, &args, session.client.is_no_touch());
+                }
                 match statement::statement(context, session, call, namespace, args) {
                     Ok(statement) => {
                         statements.push(statement);

@@ -207,8 +207,10 @@ impl<'a> Rounds<'a> {
         let Rounds { writer, writes, checks, .. } = self;
         let loaded = writer.link.while_open(checks.run(&mut groups, writer.loaded)).await?;
         let has_refusals = !checks.refused.is_empty();
-        if has_refusals {
+        if has_refusals || !checks.postponed.is_empty() {
             checks.refused.drain(..).for_each(|refused| refuse(writer, writes, &refused));
+            writes.reopen(checks.postponed.drain(..));
+            writes.sort();
             groups.retain(|group| !group.commands.is_empty());
         }
         if groups.iter().any(Proposal::lacks_writes) {

@@ -1,7 +1,8 @@
 //! What a leader checks before it proposes, for its own clients and for those of other stores.
 //!
 //! 1. **Refusals:** a restore, a disk that is nearly full, `maxmemory` or a busy script refuses a
-//!    write. Before that, a write waits while the eviction in its namespace is behind.
+//!    write. Before that, a write waits while the eviction in its namespace is behind, and a
+//!    namespace that seems full has its bytes confirmed.
 //! 2. **Indexes:** a write to an indexed key waits while the indexer is behind.
 //! 3. **Loads:** while writes miss memory, their rows are loaded first, so that apply need not
 //!    wait for the disk.
@@ -38,6 +39,8 @@ pub(crate) struct Checks {
     is_forwarded: bool,
     /// The writes that were taken out of their proposals.
     pub(crate) refused: Vec<Refused>,
+    /// The last commands of the batch, by place, if they must wait for the earlier ones to run.
+    pub(crate) postponed: Vec<(usize, LogCommand)>,
     /// By place: whether an earlier attempt has loaded its rows.
     is_loaded: Vec<bool>,
 }
@@ -174,13 +177,31 @@ impl Checks {
     async fn wait_for_eviction(&mut self, limit: &Limit, proposals: &mut [Proposal<'_>]) {
         let is_here = |it: &Proposal<'_>| !it.is_for_snapshot && !it.leader.to.is_elsewhere();
         let Some(context) = proposals.first().map(|it| it.leader.context) else { return };
+        self.postpone(limit, proposals);
         let requests = proposals.iter().filter(|it| is_here(it)).flat_map(|it| &it.commands);
         let requests = Vec::from_iter(requests);
         if eviction::wait(context, limit, &requests).await.is_ok() {
-            return;
+            // The namespace may have turned out to be full only now.
+            return self.postpone(limit, proposals);
         }
         for proposal in proposals.iter_mut().filter(|it| is_here(it)) {
             self.refuse(proposal, |_, it| eviction::may_add_data(it).then(limit::behind));
+        }
+    }
+
+    /// Takes out the commands from the first that a delete before it may save from a refusal.
+    fn postpone(&mut self, limit: &Limit, proposals: &mut [Proposal<'_>]) {
+        if !limit.may_be_full() {
+            return;
+        }
+        let writing = proposals.iter().filter(|it| !it.is_for_snapshot);
+        let mut requests =
+            Vec::from_iter(writing.flat_map(|it| it.places.iter().copied().zip(&it.commands)));
+        requests.sort_unstable_by_key(|(place, _)| *place);
+        let Some(first) = eviction::first_to_postpone(&requests) else { return };
+        for Proposal { places, commands, .. } in proposals {
+            let kept = places.partition_point(|place| *place < first);
+            self.postponed.extend(places.drain(kept..).zip(commands.drain(kept..)));
         }
     }
 

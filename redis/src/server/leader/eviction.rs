@@ -8,8 +8,10 @@ use tokio::time::Instant;
 use crate::command::declare::{Flag, Role};
 use crate::command::{Command, Handler};
 use crate::error::CommandError;
+use crate::evaluate::joined::only_joins;
 use crate::machine::LogCommand;
 use crate::server::Context;
+use crate::server::maxmemory::round;
 use crate::state::maxmemory::limit::Limit;
 
 /// Whether a command may add keys or values.
@@ -47,17 +49,20 @@ pub(crate) fn limit_to_wait_for(context: &Context, stored: u32) -> Option<Arc<Li
     if !maxmemory.has_limits() {
         return None;
     }
-    let limit = maxmemory.limit(stored).filter(|limit| limit.needs_eviction())?;
-    maxmemory.overflowed.notify_one();
-    limit.is_behind().then_some(limit)
+    let limit = maxmemory.limit(stored)?;
+    if limit.needs_eviction() {
+        maxmemory.overflowed.notify_one();
+    }
+    (limit.is_behind() || limit.may_be_full()).then_some(limit)
 }
 
-/// Waits until there is room for those of these requests that may add data.
+/// Waits until there is room for those of these requests that may add data, or until [`check`]
+/// knows for certain that there is none.
 ///
 /// # Errors
-/// There is none after half of the write timeout.
+/// Eviction has not made room after half of the write timeout.
 pub(crate) async fn wait(
-    context: &Context,
+    context: &Arc<Context>,
     limit: &Limit,
     requests: &[&LogCommand],
 ) -> Result<(), CommandError> {
@@ -65,5 +70,24 @@ pub(crate) async fn wait(
     if bytes == 0 {
         return Ok(());
     }
-    limit.wait(bytes, Instant::now() + context.settings.config.write_timeout / 2).await
+    let deadline = Instant::now() + context.settings.config.write_timeout / 2;
+    if let Err(behind) = limit.wait(bytes, deadline).await
+        && limit.excess(round::certain_bytes(context, limit).await) > 0
+    {
+        return Err(behind);
+    }
+    if limit.may_be_full() {
+        limit.confirm(round::certain_bytes(context, limit)).await;
+    }
+    Ok(())
+}
+
+/// Of requests in their client's order, each with its place: the first that may need the room which
+/// an earlier one makes. A full namespace decides on it only after that one has run.
+pub(crate) fn first_to_postpone(requests: &[(usize, &LogCommand)]) -> Option<usize> {
+    let may_make_room = |request: &LogCommand| {
+        !only_joins(request) && !request.calls().any(|(command, _)| adds_data(command))
+    };
+    let later = requests.iter().skip_while(|(_, request)| !may_make_room(request)).skip(1);
+    later.filter(|(_, request)| may_add_data(request)).map(|(place, _)| *place).next()
 }

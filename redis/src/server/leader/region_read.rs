@@ -165,7 +165,7 @@ impl RegionRead {
                         if needs_disk {
                             return Ran { outcome: None, rows: 0, needs_disk };
                         }
-                        self.count(context, args, &lookups);
+                        self.count(context, &lookups);
                         Ran { outcome: Some(outcome), rows: 0, needs_disk }
                     })
                 })?;
@@ -183,7 +183,7 @@ impl RegionRead {
                 let lookups = Lookups::default();
                 let outcome = handler(&view.noting(&expired).counting(&lookups), args);
                 let outcome = (!read.is_spent()).then(|| {
-                    self.count(context, args, &lookups);
+                    self.count(context, &lookups);
                     outcome
                 });
                 let needs_disk = read.needs_disk();
@@ -225,7 +225,7 @@ impl RegionRead {
             None => self.region.read_snapshot(&self.point, work)?,
         };
         self.check_unlocked(Some(&outcome))?;
-        self.count(context, args, &lookups);
+        self.count(context, &lookups);
         self.found_expired(context, args, expired.into_inner()).map(|()| outcome)
     }
 
@@ -259,23 +259,16 @@ impl RegionRead {
     ) -> Option<CommandResult> {
         self.check_unlocked(Some(&ran.outcome)).ok()?;
         self.found_expired(context, args, ran.expired_by_ms).ok()?;
-        self.count(context, args, &ran.lookups);
+        self.count(context, &ran.lookups);
         Some(ran.outcome)
     }
 
-    /// Counts the hits and misses of a read, and notes for eviction that it has used its keys.
+    /// Counts the hits and misses of a read.
     #[inline]
-    fn count(&self, context: &Context, args: &Args, lookups: &Lookups) {
+    fn count(&self, context: &Context, lookups: &Lookups) {
         context.services.admin.keyspace.add(lookups);
         if let Some(tenant) = context.services.tenants().tenant(self.namespace) {
             context.stats.tenants.update(tenant, |it| it.count_lookups(lookups.counts()));
-        }
-        let [hits, _] = lookups.counts();
-        if context.services.maxmemory.has_limits()
-            && hits > 0
-            && let Ok((_, command)) = table::find(args)
-        {
-            context.services.touch(self.namespace, command, args);
         }
     }
 

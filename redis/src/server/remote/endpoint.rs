@@ -43,6 +43,7 @@ use crate::server::leader::proposal::{Proposal, Terms, WriteError};
 use crate::server::leader::read::{LocalRead, Tried};
 use crate::server::leader::region_read::RegionRead;
 use crate::server::leader::{Leader, snapshot};
+use crate::server::maxmemory::{holding, round};
 use crate::server::responder::error_reply;
 use crate::server::routing::refusals::write_refused;
 use crate::server::spanning::participant;
@@ -162,13 +163,7 @@ async fn dispatch(
             accept(context, [(statement.command, &statement.args[..])])?;
             return Ok(block(context, head, statement, terms).await);
         }
-        Body::Park(Park { session, token, block }) => {
-            // An element that was taken would be lost with the response to a poll.
-            let block = block.filter(|it| !it.takes).ok_or(FormatError::Malformed("block"))?;
-            let wait = requests::decode_block(block, head.namespace)?;
-            let parked = mailboxes.park(context, head, (session, token), wait);
-            Some(parked.map_or_else(Response::refused, |()| Response::ack(false)))
-        }
+        Body::Park(request) => Some(park_wait(context, mailboxes, head, request)?),
         Body::Leave(leave) => {
             mailboxes.leave(&leave);
             Some(Response::ack(false))
@@ -190,6 +185,12 @@ async fn dispatch(
         | Body::ReadPinned(_) => {
             return Ok(participant::answer(context, head, request).await.map(Unencoded::Ready));
         }
+        Body::MakeRoom(terms) => Some(round::answer(context, &terms).await),
+        Body::PollBytes(_)
+        | Body::MeasureBytes(_)
+        | Body::ConfirmBytes(_)
+        | Body::EvictOffer(_)
+        | Body::NoteUses(_) => Some(holding::answer(context, request).await),
         Body::SearchPart(request) => Some(Box::pin(search::part::respond(context, request)).await),
         Body::IsRunning(id) => Some(Response::ack(participant::is_running(context, &id))),
         Body::IsLarge(id) => Some(Response::ack(participant::is_large(context, &id))),
@@ -198,6 +199,21 @@ async fn dispatch(
         }
     };
     Ok(Ok(Unencoded::Ready(response.ok_or(FormatError::Malformed("body"))?)))
+}
+
+/// Lets a client of another store wait for keys that are led here.
+fn park_wait(
+    context: &Arc<Context>,
+    mailboxes: &Mailboxes,
+    head: Head,
+    request: Park,
+) -> Result<Response, Rejection> {
+    let Park { session, token, block } = request;
+    // An element that was taken would be lost with the response to a poll.
+    let block = block.filter(|it| !it.takes).ok_or(FormatError::Malformed("block"))?;
+    let wait = requests::decode_block(block, head.namespace)?;
+    let parked = mailboxes.park(context, head, (session, token), wait);
+    Ok(parked.map_or_else(Response::refused, |()| Response::ack(false)))
 }
 
 impl Unencoded {

@@ -1,5 +1,6 @@
 //! The receiving end of [`crate::peers`]: doing what another store asks for.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use neokv_encoding::catalog::Catalog;
@@ -14,11 +15,11 @@ use crate::peers::rpc::{
     Ack, Action, Data, Item, Leaders, Notices, Question, RenewLease, Renewal, Response, Resync,
 };
 use crate::server::Context;
-use crate::server::stored_bytes::exchange;
+use crate::server::stored_bytes;
 use crate::state::services::Services;
 
 /// Answers a question. `None` if it is malformed, or this store cannot tell.
-pub(super) async fn answer(context: &Context, question: Question) -> Option<Response> {
+pub(super) async fn answer(context: &Arc<Context>, question: Question) -> Option<Response> {
     let scripts = &context.services.scripts;
     let catalog = context.schema.catalog();
     Some(match question {
@@ -54,7 +55,7 @@ pub(super) async fn answer(context: &Context, question: Question) -> Option<Resp
         Question::RunningFunction(namespace) => {
             Response::RunningFunction(scripts.running_function(namespace).unwrap_or_default())
         }
-        Question::StoredBytes(slots) => exchange::answer(context, &slots)?,
+        Question::StoredBytes(slots) => stored_bytes::answer(context, &slots).await?,
         Question::PasswordHashes(_) => external::answer(&context.schema),
         Question::TenantCounts(tenant) => {
             let counts = context.stats.tenants.counts(tenant);

@@ -17,6 +17,7 @@ use super::read::SpanningRead;
 use super::sharing::{self, Closed};
 pub(crate) use super::transaction::region_locks::Keyspace;
 use crate::command::{Command, Handler};
+use crate::error::CommandError;
 use crate::evaluate::groups::Requests;
 use crate::evaluate::is_read_only;
 use crate::machine::LogCommand;
@@ -28,6 +29,7 @@ use crate::server::remote::Origin;
 use crate::server::routing::destination::Destination;
 use crate::server::routing::refusals::abandoned;
 use crate::server::routing::{NoRoute, changing, write_refused};
+use crate::state::maxmemory::limit::Limit;
 
 /// After this many conflicts, a read locks its keys.
 const READ_ATTEMPTS: usize = 2;
@@ -56,12 +58,8 @@ pub(crate) async fn run(
     }
     let context = &link.context;
     if let Some(limit) = eviction::limit_to_wait_for(context, group.origin.namespace) {
-        let requests = Vec::from_iter(&group.requests.commands);
-        let waited = Box::pin(link.while_open(eviction::wait(context, &limit, &requests))).await?;
-        // Only the first request is refused, and the caller comes back with the others.
-        if let Err(error) = waited
-            && requests.first().is_some_and(|first| eviction::may_add_data(first))
-        {
+        let waiting = Box::pin(link.while_open(wait_for_room(&mut group, &limit)));
+        if let Err(error) = waiting.await? {
             return Ok(Err(NoRoute::Refused(error.reply())));
         }
     }
@@ -112,6 +110,21 @@ pub(crate) async fn run(
             Ok(vec![write_refused(&*context.topology, 0, &ProposeError::Unknown { why }); count])
         }
     })
+}
+
+/// Waits for eviction, and drops the requests that must see the room which the first ones make.
+/// The error refuses only the first request. The caller comes back with the others.
+async fn wait_for_room(group: &mut Group, limit: &Limit) -> Result<(), CommandError> {
+    let requests = Vec::from_iter(&group.requests.commands);
+    let waited = eviction::wait(&group.context, limit, &requests).await;
+    if requests.first().is_some_and(|first| eviction::may_add_data(first)) {
+        waited?;
+    }
+    let in_order = Vec::from_iter(requests.into_iter().enumerate());
+    if limit.may_be_full() && eviction::first_to_postpone(&in_order).is_some() {
+        group.requests.keep_first();
+    }
+    Ok(())
 }
 
 /// Makes one attempt to run reads as of one instant. Returns the replies of the first ones: none

@@ -240,12 +240,11 @@ impl Local<'_> {
         // The watched keys are locked, so a watch that holds now holds until the Commit.
         let tenure = (region.id(), (term.unwrap_or(0), head.epoch.version));
         let refusal = |from| context.disk.check_below(from).err().map(|error| error.to_string());
-        let over_limit = context.services.maxmemory.check(head.namespace).err();
         Ok(StepResult {
             journal: journal.encode().into(),
             now_ms,
             max_bytes: context.command_bytes(),
-            no_space: refusal(Shortage::Low).or(over_limit.map(|error| error.to_string())),
+            no_space: refusal(Shortage::Low),
             no_reserve: refusal(Shortage::Critical),
             watched_until_ms: context.evaluator.interests().hold_until(tenure, watches),
             values: found.values,

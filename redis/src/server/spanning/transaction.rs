@@ -260,12 +260,17 @@ impl Attempt {
         assert!(written.is_empty(), "transaction {} has written a key without its lock", self.id);
 
         let Summary { journaled, lacks_journal, max_bytes, .. } = &self.regions;
+        let namespace = self.group.origin.namespace;
         let effects = std::mem::take(&mut evaluated.effects);
         let bytes = (changes.iter().map(bytes_of).sum::<usize>() + effects.len()) as u64;
         if bytes > max_bytes.unwrap_or(MAX_BYTES) {
             return Err(error(TOO_LARGE));
         } else if let Some(refusal) = self.regions.refusal(evaluated.refused_from) {
             return Err(Failure::Error(Reply::error(refusal)));
+        } else if evaluated.refused_from == Some(Shortage::Low)
+            && let Err(full) = self.group.context.services.maxmemory.check(namespace)
+        {
+            return Err(Failure::Error(full.reply()));
         } else if self.could_undo_rewind() {
             return Err(error(AHEAD));
         } else if self.is_skewed() {

@@ -158,6 +158,19 @@ pub(crate) async fn before_count(
     until_all_released(context, &locked_keys(context, SlotRange::ALL, is_owned), deadline).await
 }
 
+/// The same before the bytes of a namespace in one Region are confirmed, also for a flush.
+pub(crate) async fn before_confirming(
+    context: &Context,
+    slots: SlotRange,
+    owner: u32,
+    deadline: Instant,
+) -> Result<(), CommandError> {
+    let is_owned = |stored| context.services.databases.owner(stored) == owner;
+    let mut locked = locked_keys(context, slots, is_owned);
+    locked.extend(region_locks(context, slots.start, owner));
+    until_all_released(context, &locked, deadline).await
+}
+
 /// Waits until each of these keys has another holder than now, or none.
 async fn until_all_released(
     context: &Context,

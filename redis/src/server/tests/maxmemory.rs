@@ -1,5 +1,8 @@
 //! Stored bytes, their limit, and eviction.
 
+mod certain;
+mod uses;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -29,7 +32,7 @@ async fn info(client: &mut Client, field: &str) -> u64 {
     value.unwrap().parse().unwrap()
 }
 
-/// Waits until the stored bytes are measured, and pass a test.
+/// Waits until the stored bytes are complete, and pass a test.
 async fn until_stored(client: &mut Client, is_wanted: impl Fn(u64) -> bool) {
     let began = Instant::now();
     loop {
@@ -90,11 +93,10 @@ async fn stored_bytes_follow_every_type_a_restart_and_a_flush() {
     let (node, port, dir) = standalone(3, &[]).await;
     let mut client = Client::connect(port).await;
     let mut model = BTreeMap::new();
-    // The first round is there before anything is measured, and the second is followed.
     for seed in 0..2 {
         churn(&mut client, &mut model, seed).await;
         let total = model.values().sum::<usize>() as u64;
-        until_stored(&mut client, |stored| stored == total).await;
+        assert_eq!(info(&mut client, "stored_bytes").await, total);
     }
     drop(client);
     node.stop().await;
@@ -289,7 +291,6 @@ async fn every_replica_knows_the_bytes_after_a_split() {
     fill(&mut client, "k", 300, "").await;
     until_stored(&mut client, |stored| stored == 300_000).await;
     let region = cluster.region(1, 1);
-    // Within a span of the census.
     let plan = SplitPlan { slot: 8200, child: 2, child_peers: vec![21, 22, 23] };
     region.split(region.descriptor().epoch, plan).await.unwrap();
     cluster.leader(2).await;

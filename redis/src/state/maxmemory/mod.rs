@@ -2,18 +2,18 @@
 //!
 //! | module | what it is |
 //! | --- | --- |
-//! | [`tally`] | sums of stored bytes, and what one write does to them |
-//! | [`census`] | those sums for every namespace, here and on other stores |
+//! | [`ledger`] | the bytes of the namespaces with a limit, in this store's replicas |
 //! | [`accesses`] | when and how often keys were used |
+//! | [`sweep`] | which keys this store offers for eviction |
 //! | [`limit`] | the limit of one namespace, and what it does to writers |
 //!
-//! [`Maxmemory`] joins them, and observes the engine's writes. That costs about 2% of a write, so
-//! it happens only while a namespace has a limit or a policy, or its bytes were asked for lately.
+//! [`Maxmemory`] joins them. While a namespace has a limit or a policy, it observes the engine's
+//! writes for the counts that apply has changed, and for the keys that come and go.
 
 pub(crate) mod accesses;
-pub(crate) mod census;
+pub(crate) mod ledger;
 pub(crate) mod limit;
-pub(crate) mod tally;
+pub(crate) mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,54 +22,50 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use neokv_commands::command::dump::RestoredUse;
 use neokv_encoding::eviction::{Order, Policy};
 use neokv_encoding::family::Family;
-use neokv_encoding::key::{SubkeyRef, decode_metadata_prefix, prefix_end};
-use neokv_encoding::slot::{SLOTS, SlotRange};
-use neokv_engine::{KeyRange, Observer, RowChange, Write};
+use neokv_encoding::key::decode_metadata_prefix;
+use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
+use neokv_engine::{Before, KeyRange, Observer, RowChange, Write};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
 use self::accesses::Accesses;
-use self::census::{CellId, Census};
+use self::ledger::{Ledger, SlotBytes};
 use self::limit::{Limit, Setting};
-use self::tally::{Change, PREFIX_BYTES};
-use super::slots::SlotSet;
 use crate::access::databases::Databases;
 use crate::config::{Config, OptionValue};
 use crate::error::CommandError;
 use crate::namespace::{OPEN_NAMESPACE, database_of};
+use crate::peers::rpc::KeyUse;
 
 /// The names of the options.
 pub(crate) const BYTES_OPTION: &str = "maxmemory";
 pub(crate) const POLICY_OPTION: &str = "maxmemory-policy";
 
-/// Without limits, the census ends this long after the last question.
-const INTEREST: Duration = Duration::from_secs(600);
+/// Bytes of a record's key before the user's key: slot and namespace.
+const PREFIX_BYTES: usize = 6;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The most uses that wait to be sent to other stores. Further ones are dropped.
+const MAX_UNSENT: usize = 1 << 16;
 
 /// A table of accesses has a word for every 32 bytes of its limit, and at least this size.
 const MIN_TABLE_BYTES: usize = 256 << 10;
 
-/// See the module.
+/// The limits of all namespaces.
 #[derive(Default)]
 pub(crate) struct Maxmemory {
-    pub(crate) census: Mutex<Census>,
-    /// Whether the census follows the writes.
-    is_active: AtomicBool,
-    /// Shared by the census's work on other threads, so that a stop can wait for its end.
-    pub(crate) scanning: Arc<tokio::sync::RwLock<()>>,
-    /// Held while the keys of unknown spans are counted.
-    pub(crate) counting: tokio::sync::Mutex<()>,
-    /// When the stored bytes were last asked for.
-    asked: Mutex<Option<Instant>>,
-    /// Signals that the census may be wanted.
-    pub(crate) wanted: Notify,
-    /// Signals that a writer has found its namespace over the limit, or a limit has changed.
+    pub(crate) ledger: Mutex<Ledger>,
+    /// Held while the ledger's stale slots are scanned.
+    pub(crate) scanning: tokio::sync::Mutex<()>,
+    /// Signals that a writer has found its namespace over the limit.
     pub(crate) overflowed: Notify,
-    /// By namespace. Locked before the census.
+    /// Signals that a limit has changed, or that the ledger has stale slots.
+    pub(crate) changed: Notify,
+    /// The uses of keys that other stores must hear of, each with its slot. `None` without any.
+    pub(crate) unsent: Option<Mutex<Vec<(u16, KeyUse)>>>,
+    /// By namespace. Locked before the ledger.
     settings: Mutex<BTreeMap<u32, Setting>>,
     /// For the namespaces whose setting is not the default.
     limits: ArcSwap<BTreeMap<u32, Arc<Limit>>>,
@@ -80,8 +76,13 @@ pub(crate) struct Maxmemory {
 }
 
 impl Maxmemory {
-    pub(crate) fn new(databases: Arc<Databases>, table_budget: usize) -> Maxmemory {
-        Maxmemory { databases, table_budget, ..Maxmemory::default() }
+    pub(crate) fn new(
+        databases: Arc<Databases>,
+        table_budget: usize,
+        has_peers: bool,
+    ) -> Maxmemory {
+        let unsent = has_peers.then(Mutex::default);
+        Maxmemory { databases, table_budget, unsent, ..Maxmemory::default() }
     }
 
     /// Takes the options that the process was started with.
@@ -90,6 +91,11 @@ impl Maxmemory {
             (BYTES_OPTION, OptionValue::Number(config.maxmemory)),
             (POLICY_OPTION, OptionValue::Word(config.maxmemory_policy)),
         ]);
+    }
+
+    /// Drops those options again, in a cluster. Only its catalog can set a limit.
+    pub(crate) fn forget_options(&self) {
+        self.change_settings(|settings| _ = settings.remove(&OPEN_NAMESPACE));
     }
 
     /// Takes those of these options that are the default namespace's limit. They change together,
@@ -122,7 +128,7 @@ impl Maxmemory {
             *settings = tenants;
         });
         if has_other_owners {
-            self.census.lock().forget(&SlotSet::all(), |_| true);
+            self.ledger.lock().forget(SlotRange::ALL);
         }
     }
 
@@ -143,14 +149,15 @@ impl Maxmemory {
                 Some(old) if old.setting == *setting && fits => Arc::clone(old),
                 _ => {
                     let table = tracks(setting).then(|| Arc::new(Accesses::resized(table, bytes)));
-                    Arc::new(Limit::new(*setting, self.census.lock().counter(*owner), table))
+                    Arc::new(Limit::new(*owner, *setting, self.ledger.lock().open(*owner), table))
                 }
             };
             limits.insert(*owner, limit);
         }
+        self.ledger.lock().retain(|owner| limits.contains_key(&owner));
         self.has_limits.store(!limits.is_empty(), Ordering::Relaxed);
         self.limits.store(Arc::new(limits));
-        self.wanted.notify_one();
+        self.changed.notify_one();
         self.overflowed.notify_one();
     }
 
@@ -175,6 +182,12 @@ impl Maxmemory {
         self.limits.load().get(&self.databases.owner(stored)).cloned()
     }
 
+    /// The owner of a stored namespace, if it has an account. That is opened before its limit.
+    pub(crate) fn account_of(&self, stored: u32) -> Option<u32> {
+        let owner = self.databases.owner(stored);
+        self.ledger.lock().account(owner).map(|_| owner)
+    }
+
     /// Fails if no data may be added to a stored namespace.
     #[inline]
     pub(crate) fn check(&self, stored: u32) -> Result<(), CommandError> {
@@ -184,133 +197,99 @@ impl Maxmemory {
         self.limits.load().get(&self.databases.owner(stored)).map_or(Ok(()), |it| it.check())
     }
 
-    /// Notes that keys of a stored namespace were read.
-    pub(crate) fn touch<'k>(&self, stored: u32, keys: impl Iterator<Item = &'k Bytes>) {
+    /// Notes that a command looks up keys of a stored namespace.
+    pub(crate) fn touch<'k>(
+        &self,
+        stored: u32,
+        keys: impl Iterator<Item = &'k Bytes>,
+        restored: RestoredUse,
+    ) {
         let limits = self.limits.load();
-        let limit = limits.get(&self.databases.owner(stored));
-        if let Some((table, order)) = limit.and_then(|limit| limit.tracking()) {
-            let now = table.now();
-            keys.for_each(|key| table.touch(accesses::hash(stored, key), order, now));
-        }
-    }
-
-    /// Notes that the stored bytes are asked for. Returns whether the census has to start for that.
-    pub(crate) fn ask(&self) -> bool {
-        let was_wanted = self.is_wanted();
-        *self.asked.lock() = Some(Instant::now());
-        if !was_wanted {
-            self.wanted.notify_one();
-        }
-        !was_wanted
-    }
-
-    /// Whether the census should run.
-    pub(crate) fn is_wanted(&self) -> bool {
-        self.has_limits() || self.asked.lock().is_some_and(|at| at.elapsed() < INTEREST)
-    }
-
-    /// Waits until all keys of these namespaces are measured, for at most this long.
-    pub(crate) async fn settle(&self, owners: &[u32], patience: Duration) {
-        let deadline = Instant::now() + patience;
-        let is_settled = || {
-            let census = self.census.lock();
-            owners.iter().all(|owner| census.total(*owner).1)
+        let namespace = self.databases.owner(stored);
+        let Some((table, order)) = limits.get(&namespace).and_then(|it| it.tracking()) else {
+            return;
         };
-        while !is_settled() && Instant::now() < deadline {
-            tokio::time::sleep(POLL_INTERVAL).await;
+        for key in keys {
+            let used = KeyUse {
+                namespace,
+                hash: accesses::hash(stored, key),
+                idle_seconds: restored.idle_seconds,
+                frequency: restored.frequency.map(u32::from),
+            };
+            note_use(table, order, &used);
+            if let Some(mut unsent) = self.unsent.as_ref().map(Mutex::lock)
+                && unsent.len() < MAX_UNSENT
+            {
+                unsent.push((slot_of(key), used));
+            }
         }
     }
 
-    /// Starts or stops following writes. No write may be in progress.
-    pub(crate) fn set_active(&self, is_active: bool) {
-        self.census.lock().forget(&SlotSet::all(), |_| true);
-        self.census.lock().outdate(|_| true);
-        self.is_active.store(is_active, Ordering::Relaxed);
-    }
-
-    /// Whether the census follows the writes.
-    pub(crate) fn is_active(&self) -> bool {
-        self.is_active.load(Ordering::Relaxed)
+    /// Notes the uses by the clients of another store.
+    pub(crate) fn note_uses(&self, uses: &[KeyUse]) {
+        let limits = self.limits.load();
+        for used in uses {
+            if let Some((table, order)) = limits.get(&used.namespace).and_then(|it| it.tracking()) {
+                note_use(table, order, used);
+            }
+        }
     }
 
     /// Follows one write.
     fn follow(&self, write: &Write<'_>) {
-        let mut census = self.census.lock();
-        forget_ranges(&mut census, write.ranges);
-        let mut changes = BTreeMap::<CellId, Change>::new();
         let limits = self.limits.load();
-        let mut uses = Uses { limits: &limits, databases: &self.databases, last: None };
-        write.for_each_change(|row| {
-            if Change::matters(row)
-                && let Ok((slot, stored)) = decode_metadata_prefix(row.key)
-            {
-                changes.entry(census.cell_of(slot, stored)).or_default().add(row);
+        let mut ledger = self.ledger.lock();
+        for (_, range) in write.ranges.iter().filter(|(family, _)| *family == Family::SlotStats) {
+            ledger.forget(slots_of(range));
+            self.changed.notify_one();
+        }
+        write.for_each_change(|row| match row.family {
+            Family::Metadata => self.follow_record(&limits, row),
+            Family::SlotStats if let Some(bytes) = SlotBytes::decode(row.key, row.after) => {
+                ledger.write(self.databases.owner(bytes.stored), &bytes);
             }
-            if !limits.is_empty() {
-                uses.note(row);
-            }
+            _ => {}
         });
-        for (id, change) in changes {
-            census.follow(self.databases.owner(id.stored), id, &change, write.number);
+    }
+
+    /// Notes a key that comes or goes. A new key must not look unused until its use arrives.
+    fn follow_record(&self, limits: &BTreeMap<u32, Arc<Limit>>, row: &RowChange<'_>) {
+        if matches!(row.before, Before::Value(_)) && row.after.is_some() {
+            return;
+        }
+        let Ok((_, stored)) = decode_metadata_prefix(row.key) else { return };
+        let limit = limits.get(&self.databases.owner(stored));
+        let Some((table, order)) = limit.and_then(|limit| limit.tracking()) else { return };
+        let hash = accesses::hash(stored, row.key.get(PREFIX_BYTES..).unwrap_or_default());
+        match row.after {
+            Some(_) => table.note_created(hash, order, table.now()),
+            None => table.forget(hash),
         }
     }
 }
 
 impl Observer for Maxmemory {
     fn writing(&self, write: &Write<'_>, publish: &mut dyn FnMut()) {
-        if self.is_active() {
+        if self.has_limits() {
             self.follow(write);
         }
         publish();
     }
 }
 
-/// Has the census forget the records in ranges that are deleted or replaced.
-fn forget_ranges(census: &mut Census, ranges: &[(Family, KeyRange)]) {
-    // By the stored namespace whose keys a range is confined to, if it is.
-    let mut forgotten = BTreeMap::<Option<u32>, SlotSet>::new();
-    for (_, range) in ranges.iter().filter(|(family, _)| *family == Family::Metadata) {
-        let slot_of = |key: &[u8]| Some(u16::from_be_bytes(*key.first_chunk()?).min(SLOTS));
-        let start = slot_of(&range.start).unwrap_or(0);
-        let (only, end) = match decode_metadata_prefix(&range.start) {
-            Ok((_, stored)) if range.end == prefix_end(&range.start) => (Some(stored), start + 1),
-            // A bound that is longer than a slot lies within that slot.
-            _ if range.end.len() > 2 => (None, slot_of(&range.end).map_or(SLOTS, |it| it + 1)),
-            _ => (None, slot_of(&range.end).unwrap_or(SLOTS)),
-        };
-        let slots = SlotRange::new(start, end.min(SLOTS));
-        forgotten.entry(only).or_default().insert(slots.unwrap_or(SlotRange::ALL));
+fn note_use(table: &Accesses, order: Order, used: &KeyUse) {
+    if used.idle_seconds.is_none() && used.frequency.is_none() {
+        return table.touch(used.hash, order, table.now());
     }
-    for (only, slots) in forgotten {
-        census.forget(&slots, |stored| only.is_none_or(|only| only == stored));
-    }
+    let idle = Duration::from_secs(used.idle_seconds.unwrap_or(0));
+    table.restore(used.hash, order, idle, used.frequency.and_then(|it| it.try_into().ok()));
 }
 
-/// Notes the keys of one write as used. Followers do so too, and thus know them after a failover.
-struct Uses<'a> {
-    limits: &'a BTreeMap<u32, Arc<Limit>>,
-    databases: &'a Databases,
-    /// The hash of the last key that was used. The rows of one key count as one use.
-    last: Option<u64>,
-}
-
-impl Uses<'_> {
-    fn note(&mut self, row: &RowChange<'_>) {
-        let key = match row.family {
-            Family::Metadata => row.key.get(PREFIX_BYTES..),
-            Family::Subkey => SubkeyRef::decode(row.key).ok().map(|part| part.key),
-            _ => None,
-        };
-        let Some((key, (_, stored))) = key.zip(decode_metadata_prefix(row.key).ok()) else {
-            return;
-        };
-        let limit = self.limits.get(&self.databases.owner(stored));
-        let Some((table, order)) = limit.and_then(|limit| limit.tracking()) else { return };
-        let hash = accesses::hash(stored, key);
-        if row.family == Family::Metadata && row.after.is_none() {
-            table.forget(hash);
-        } else if self.last.replace(hash) != Some(hash) {
-            table.touch(hash, order, table.now());
-        }
-    }
+/// The slots that a range of rows reaches into.
+fn slots_of(range: &KeyRange) -> SlotRange {
+    let slot_of = |key: &[u8]| Some(u16::from_be_bytes(*key.first_chunk()?).min(SLOTS));
+    let start = slot_of(&range.start).unwrap_or(0);
+    // A bound that is longer than a slot lies within that slot.
+    let end = slot_of(&range.end).map_or(SLOTS, |slot| slot + u16::from(range.end.len() > 2));
+    SlotRange::new(start, end.min(SLOTS)).unwrap_or(SlotRange::ALL)
 }

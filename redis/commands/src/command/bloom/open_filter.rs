@@ -103,9 +103,10 @@ impl OpenFilter {
         if stored.is_none() {
             self.rows.grow()?;
         }
+        let old_length = stored.as_ref().map(|block| block.as_bytes().len());
         let mut block = stored.unwrap_or(Block::EMPTY);
         sub_filter.insert(&mut block, item);
-        tx.put_part(&self.rows, &id.encode(), block.as_bytes())?;
+        tx.replace_part(&self.rows, &id.encode(), block.as_bytes(), old_length)?;
         self.cache.insert(id, Some(block));
         Ok(Added::New)
     }

@@ -52,7 +52,7 @@ pub enum Role {
     ChangesLibraries,
     /// Runs beyond a namespace's quota, like all commands about the connection.
     Essential,
-    /// Writes only rows that serve reads, so it passes a write fence.
+    /// Writes only an index or a count, so it passes a write fence.
     BuildsIndex,
     /// Runs during CLIENT PAUSE.
     EndsPause,
@@ -100,6 +100,10 @@ pub enum Role {
     Coordinates,
     /// Only asks about its keys, which is no use of them for eviction.
     NoTouch,
+    /// Uses its keys even after CLIENT NO-TOUCH.
+    Touches,
+    /// May say when or how often its key was used.
+    RestoresUse,
     /// May store more than it frees, although it lacks the flag `DenyOom`.
     MayGrow,
     /// The connection runs it on search indexes, and checks its user against their prefixes.

@@ -4,6 +4,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use neokv_encoding::key::list_subkey;
 use neokv_encoding::metadata::KeyType;
 use neokv_resp::Reply;
 
@@ -168,11 +169,11 @@ fn push(tx: &mut Tx<'_>, list: &mut OpenKey, end: End, element: &[u8]) -> Result
     match end {
         End::Left => {
             let head = elements::next_toward(End::Left, head)?;
-            elements::put(tx, list, head, element)?;
+            tx.replace_part(list, &list_subkey(head), element, None)?;
             elements::place(list, head, tail);
         }
         End::Right => {
-            elements::put(tx, list, tail, element)?;
+            tx.replace_part(list, &list_subkey(tail), element, None)?;
             elements::place(list, head, elements::next_toward(End::Right, tail)?);
         }
     }
@@ -183,7 +184,7 @@ fn push(tx: &mut Tx<'_>, list: &mut OpenKey, end: End, element: &[u8]) -> Result
 fn pop_one(tx: &mut Tx<'_>, list: &mut OpenKey, end: End) -> Result<Bytes, CommandError> {
     let position = outermost(list, end)?;
     let element = elements::get_end(tx.view(), list, position)?;
-    elements::delete(tx, list, position..position + 1)?;
+    tx.remove_part(list, &list_subkey(position), element.len())?;
     let Range { start: head, end: tail } = list.meta.positions();
     match end {
         End::Left => elements::place(list, position + 1, tail),

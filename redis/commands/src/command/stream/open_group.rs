@@ -245,7 +245,9 @@ impl<'a> OpenGroup<'a> {
                 self.own(tx, id, &new.consumer)?;
             }
         }
-        tx.put_part(self.rows, &Subkey::Pending(&self.name, id).encode(), &new.encode())
+        let old_length = old.map(|old| old.encode().len());
+        let subkey = Subkey::Pending(&self.name, id).encode();
+        tx.replace_part(self.rows, &subkey, &new.encode(), old_length)
     }
 
     /// Deletes a pending entry that exists.
@@ -253,7 +255,7 @@ impl<'a> OpenGroup<'a> {
         self.disown(tx, id, &old.consumer)?;
         step(&mut self.row.pending, -1)?;
         self.has_lost_first |= id == self.row.first_pending;
-        tx.delete_part(self.rows, &Subkey::Pending(&self.name, id).encode())
+        tx.remove_part(self.rows, &Subkey::Pending(&self.name, id).encode(), old.encode().len())
     }
 
     fn release_all(&mut self, tx: &mut Tx<'_>, owner: Option<&[u8]>) -> Result<(), CommandError> {
@@ -272,12 +274,12 @@ impl<'a> OpenGroup<'a> {
 
     fn own(&mut self, tx: &mut Tx<'_>, id: Id, consumer: &[u8]) -> Result<(), CommandError> {
         step(&mut self.member(&tx.view(), consumer)?.pending, 1)?;
-        tx.put_part(self.rows, &Subkey::Owned(&self.name, consumer, id).encode(), b"")
+        tx.replace_part(self.rows, &Subkey::Owned(&self.name, consumer, id).encode(), b"", None)
     }
 
     fn disown(&mut self, tx: &mut Tx<'_>, id: Id, consumer: &[u8]) -> Result<(), CommandError> {
         step(&mut self.member(&tx.view(), consumer)?.pending, -1)?;
-        tx.delete_part(self.rows, &Subkey::Owned(&self.name, consumer, id).encode())
+        tx.remove_part(self.rows, &Subkey::Owned(&self.name, consumer, id).encode(), 0)
     }
 
     /// A consumer to be changed; a new one if there is none of this name.

@@ -139,7 +139,8 @@ pub(super) fn xadd(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         None => OpenStream::create(tx, key)?,
     };
     let id = next_id(stream.last_id(), wanted, tx.now_ms())?;
-    tx.put_part(&stream.rows, &Subkey::Entry(id).encode(), &stream::encode_fields(fields))?;
+    let entry = stream::encode_fields(fields);
+    tx.replace_part(&stream.rows, &Subkey::Entry(id).encode(), &entry, None)?;
     if stream.length() == 0 {
         stream.state.first = id;
     }

@@ -50,7 +50,8 @@ pub fn set(
     // Adding 0 turns -0 into 0 and changes nothing else: both families then hold the same score.
     let new = new + 0.0;
     tx.index_score(zset, new, member)?;
-    tx.put_part(zset, member, &double::encode_value(new))
+    let value = double::encode_value(new);
+    tx.replace_part(zset, member, &value, old.map(|_| value.len()))
 }
 
 /// Replaces whatever is under `key` with these members, which must all differ; without any, deletes
@@ -90,7 +91,7 @@ pub fn remove(
 ) -> Result<(), CommandError> {
     zset.shrink()?;
     tx.unindex_score(zset, score, member)?;
-    tx.delete_part(zset, member)
+    tx.remove_part(zset, member, size_of_val(&score))
 }
 
 /// Removes members, with their scores, and saves the sorted set.

@@ -58,12 +58,13 @@ impl Tx<'_> {
         value: Option<&[u8]>,
     ) -> Result<(), CommandError> {
         let row = c.row(subkey);
-        let was_stored = self.view().read().get(Family::Subkey, &row)?.is_some();
+        let old_length = self.view().read().get(Family::Subkey, &row)?.map(|old| old.len());
+        self.count_element(c, subkey, old_length, value.map(<[u8]>::len))?;
         match value {
             Some(value) => self.put_row(Family::Subkey, &row, value.to_vec()),
             None => self.delete_row(Family::Subkey, &row),
         }
-        match (was_stored, value.is_some()) {
+        match (old_length.is_some(), value.is_some()) {
             (false, true) => self.count_row(c, Edit::Added(subkey))?,
             (true, false) => self.count_row(c, Edit::Removed(subkey))?,
             _ => {}

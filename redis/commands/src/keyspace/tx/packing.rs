@@ -1,10 +1,11 @@
 //! Writing [packed](crate::keyspace::packed) collections, and moving them to rows.
 
+use neokv_encoding::count::Signed;
 use neokv_encoding::double;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Cause;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::{KeyType, PackLimit, Packed};
+use neokv_encoding::metadata::{KeyType, PackLimit, Packed, Weight};
 
 use super::Tx;
 use crate::error::CommandError;
@@ -34,6 +35,9 @@ impl<'a> Tx<'a> {
         }
         let has_lost_edit = result.is_ok() && self.edits.iter().any(|edit| edit.is_unsaved);
         assert!(!has_lost_edit, "a command has changed a collection without storing it");
+        if result.is_ok() && !self.resizes.is_empty() {
+            self.write_resizes()?;
+        }
         result
     }
 
@@ -116,8 +120,11 @@ impl<'a> Tx<'a> {
         let Some(elements) = edit.elements.take() else { return Ok(()) };
         edit.is_unsaved = false;
         self.mark();
+        let mut bytes = Signed::default();
         for element in elements.elements() {
-            let (subkey, value) = (element.subkey(), element.value());
+            let subkey = element.subkey();
+            let value = element.value();
+            bytes += Weight::of_element(c.meta.kind, subkey, value.len());
             if c.meta.kind == KeyType::Zset {
                 self.build_row(c, Some(double::decode_value(value)?), subkey);
                 self.source.batch.put_moved(Family::ZsetScore, &self.scratch, Vec::new());
@@ -126,10 +133,13 @@ impl<'a> Tx<'a> {
             self.source.batch.put_moved(Family::Subkey, &self.scratch, value.to_vec());
         }
         // From here on it is as if the collection had always been in rows.
-        match &c.saved {
-            Some(header) => self.put_header(&c.key, c.stored, header),
-            None => self.check(),
-        }
+        let Some(mut header) = c.saved else {
+            self.resize(c, bytes)?;
+            return self.check();
+        };
+        header.bytes = self.new_count(bytes);
+        self.has_recounted = true;
+        self.put_header(&c.key, c.stored, &header)
     }
 
     /// Writes the record of a collection that is still packed. Returns false if it is in rows.

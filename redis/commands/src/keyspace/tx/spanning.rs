@@ -4,6 +4,7 @@
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
+use neokv_encoding::slot_stats::Usage;
 use neokv_encoding::spanning::{Change, REGION_LOCK, TransactionId, lock_key};
 
 use super::Tx;
@@ -46,10 +47,10 @@ impl Tx<'_> {
     ) -> Result<(), CommandError> {
         for (family, row, value) in &change.rows {
             if *family == Family::Metadata {
-                let existed = self.source.batch.get(*family, row)?.is_some();
-                if existed != value.is_some() {
-                    self.count_key(key, if existed { -1 } else { 1 })?;
-                }
+                let usage = |record: &[u8]| Usage::of_record(&key.key, record);
+                let old =
+                    self.source.batch.get(*family, row)?.map(|old| usage(&old)).transpose()?;
+                self.count_key(key, old, value.as_deref().map(usage).transpose()?)?;
             }
             match value {
                 Some(value) => self.put_row(*family, row, value.to_vec()),

@@ -1,7 +1,9 @@
 //! What a transaction keeps true, whatever the order of its calls.
 
 use bytes::Bytes;
+use neokv_encoding::key;
 use neokv_encoding::metadata::KeyType;
+use neokv_encoding::slot_stats::SlotStats;
 use neokv_engine::Durability;
 
 use super::*;

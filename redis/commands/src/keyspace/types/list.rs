@@ -21,7 +21,7 @@ pub(super) fn load(tx: &mut Tx<'_>, payload: Payload<'_>) -> Outcome {
     tx.load_elements(KeyType::List, payload, |tx, list, element| {
         let Element::Member(value) = element else { return Err(bad_format()) };
         let position = list.grow_tail().map_err(|_| bad_format())?;
-        tx.put_part(list, &list_subkey(position), value)
+        tx.replace_part(list, &list_subkey(position), value, None)
     })
 }
 

@@ -38,6 +38,17 @@ impl View<'_> {
         locked.map_or(Ok(()), |key| Err(CommandError::Locked(key)))
     }
 
+    /// Whether a key is locked, for a command that then leaves it alone instead of waiting.
+    pub(crate) fn is_locked(&self, key: &UserKey) -> Result<bool, CommandError> {
+        if !self.read().may_be_locked(key.slot) {
+            return Ok(false);
+        }
+        match self.check_lock(key) {
+            Err(CommandError::Locked(_)) => Ok(true),
+            checked => checked.map(|()| false),
+        }
+    }
+
     /// Fails if the Region has a lock in any of these namespaces, other than that of a flush.
     pub fn check_all_locks(&self, namespaces: &[u32]) -> Result<(), CommandError> {
         if !(self.slots().start..self.slots().end).any(|slot| self.read().may_be_locked(slot)) {

@@ -51,22 +51,22 @@ impl<'a> View<'a> {
 
     /// Whether a subkey exists.
     pub fn has_part(&self, c: &OpenKey, subkey: &[u8]) -> Result<bool, CommandError> {
-        Ok(self.is_stored(c, subkey)? && !self.hides(c, subkey)?)
+        Ok(self.stored_length(c, subkey)?.is_some() && !self.hides(c, subkey)?)
     }
 
-    /// The same, even if it is a field that has expired.
+    /// The length of a subkey's value, even of a field that has expired.
     #[inline]
-    pub(in crate::keyspace) fn is_stored(
+    pub(crate) fn stored_length(
         &self,
         c: &OpenKey,
         subkey: &[u8],
-    ) -> Result<bool, CommandError> {
+    ) -> Result<Option<usize>, CommandError> {
         match self.packed(c) {
             Some(elements) => {
                 self.charge_element(0)?;
-                Ok(elements.get(subkey).is_some())
+                Ok(elements.get(subkey).map(<[u8]>::len))
             }
-            None => Ok(self.subkey_row(&c.row(subkey))?.is_some()),
+            None => Ok(self.subkey_row(&c.row(subkey))?.map(|value| value.len())),
         }
     }
 

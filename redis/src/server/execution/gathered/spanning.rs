@@ -77,7 +77,8 @@ impl WritesInOrder {
         for (place, command) in self.open.iter().take(count) {
             let Write { call, slots, .. } = self.writes.get(*place).ok_or(CloseReason::Panicked)?;
             let user = ScriptUser::of_request((writer.session, &rules), command, call.command.name);
-            requests.push(command.clone(), Requester::new(user, self.report_keys));
+            let no_touch = writer.session.client.is_no_touch();
+            requests.push(command.clone(), Requester::new(user, self.report_keys, no_touch));
             slot = slot.or(slots.first().copied());
         }
         let mut group = Group::new(writer.context, writer.origin(), requests);

@@ -1,11 +1,12 @@
-//! Chooses the keys to evict.
+//! Chooses the keys that this store offers for eviction.
 //!
 //! Keys lie in the order of their slots, which is a random one. So the sweep goes round them like
-//! the hand of a clock, reads eight keys for each that must go, and takes the least valuable. The
+//! the hand of a clock, reads eight keys for each that must go, and offers the coldest. The
 //! next best wait in a pool, so that a stretch of hot keys does not lose any.
 //!
 //! A volatile policy goes round family `expire`, and so never crosses the keys without a deadline.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +16,14 @@ use neokv_encoding::eviction::{Order, Policy};
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Cause;
 use neokv_encoding::key::{self, ExpireKey, UserKey};
-use neokv_encoding::metadata::decode_deadlines;
+use neokv_encoding::metadata::{Weight, decode_deadlines};
+use neokv_encoding::slot_stats::SlotRecord;
 use neokv_engine::{KeyRange, Read, Snapshot};
+use tokio::time::Instant;
 
+use super::accesses::{self, Accesses};
 use crate::error::CommandError;
 use crate::machine::LogCommand;
-use crate::state::maxmemory::accesses;
-use crate::state::maxmemory::limit::Limit;
-use crate::state::maxmemory::tally::Tally;
 use crate::state::slots::SlotSet;
 
 /// Keys that are sampled for each victim.
@@ -39,80 +40,103 @@ const POOL_KEYS: usize = 512;
 const MAX_ROWS: usize = 1 << 16;
 const MAX_KEY_BYTES: usize = 4 << 20;
 
+/// On a slow disk the sampling ends after this time, so that the coordinator gets an offer.
+const MAX_SAMPLING: Duration = Duration::from_millis(250);
+
+/// After a round without any key, the sweep rests for this many times its length, up to a limit.
+const REST_FACTOR: u32 = 10;
+const MAX_REST: Duration = Duration::from_secs(1);
+
 /// What a round should free.
-pub(super) struct Demand {
-    pub(super) bytes: u64,
-    pub(super) limit: Arc<Limit>,
-    /// The slots that are led here.
-    pub(super) slots: SlotSet,
-    /// The stored namespaces that have keys in them, and the sum of those keys.
-    pub(super) databases: BTreeSet<u32>,
-    pub(super) tally: Tally,
+pub(crate) struct Demand {
+    pub(crate) bytes: u64,
+    pub(crate) policy: Policy,
+    pub(crate) accesses: Option<Arc<Accesses>>,
+    /// The slots that are led here, and the stored namespaces that have bytes in them.
+    pub(crate) slots: SlotSet,
+    pub(crate) databases: BTreeSet<u32>,
 }
 
-/// A key that is to be evicted.
-pub(super) struct Victim {
-    pub(super) slot: u16,
-    pub(super) request: LogCommand,
-    /// About how many bytes it has.
-    pub(super) bytes: u64,
+/// A key that may be evicted.
+pub(crate) struct Victim {
+    candidate: Candidate,
+    pub(crate) request: LogCommand,
+    pub(crate) bytes: u64,
 }
 
-/// A sampled key. They sort by their rank.
+impl Victim {
+    pub(crate) fn slot(&self) -> u16 {
+        self.candidate.key.slot
+    }
+
+    pub(crate) fn coldness(&self) -> u64 {
+        self.candidate.coldness.0
+    }
+}
+
+/// A sampled key. They sort with the coldest first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
-    rank: u64,
+    coldness: Reverse<u64>,
     hash: u64,
     key: UserKey,
     /// Its deadline, if the policy is a volatile one.
     expire_ms: u64,
 }
 
-/// See the module.
+/// The sweep over the keys of one namespace.
 #[derive(Default)]
-pub(super) struct Sweep {
+pub(crate) struct Sweep {
+    /// The victims of the last round, the coldest first.
+    pub(crate) offer: Vec<Victim>,
+    /// The number of that round.
+    pub(crate) rounds: u64,
     /// The row at which the next round begins.
     position: Vec<u8>,
     pool: Vec<Candidate>,
+    /// The mean size of the last victims, which tells how many keys to sample.
+    mean_bytes: Option<u64>,
     /// How often it has begun again at the first slot since it last found a key.
     empty_laps: u32,
-    rounds: u64,
+    rests_until: Option<Instant>,
 }
 
 impl Sweep {
     /// Whether it has gone all the way round without finding a key.
-    pub(super) fn is_exhausted(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.empty_laps >= 2
     }
 
-    /// Samples the next keys, and returns the victims. Bounded work.
+    /// Samples the next keys, and makes a new offer. Bounded work.
     ///
     /// # Errors
     /// The engine cannot be read.
-    pub(super) fn choose(
+    pub(crate) fn choose(
         &mut self,
         snapshot: &Snapshot<'_>,
         demand: &Demand,
-    ) -> Result<Vec<Victim>, CommandError> {
-        let keys = demand.tally.keys.count.max(1).unsigned_abs();
-        let mean_bytes = (demand.tally.bytes() / keys).max(1);
-        let wanted = usize::try_from(demand.bytes.div_ceil(mean_bytes)).unwrap_or(MAX_VICTIMS);
-        let wanted = wanted.clamp(MIN_VICTIMS, MAX_VICTIMS);
+    ) -> Result<(), CommandError> {
+        let began = Instant::now();
+        if self.rests_until.is_some_and(|until| began < until) {
+            return Ok(());
+        }
+        self.pool.extend(self.offer.drain(..).map(|victim| victim.candidate));
+        let wanted = self.mean_bytes.map_or(0, |mean| demand.bytes.div_ceil(mean));
+        let wanted = usize::try_from(wanted).unwrap_or(MAX_VICTIMS).clamp(MIN_VICTIMS, MAX_VICTIMS);
         let pooled = self.pool.len();
         self.sample(snapshot, demand, wanted * SAMPLES)?;
         let most = (self.pool.len() - pooled).div_ceil(SAMPLES).max(1);
-        self.rank(&demand.limit);
+        self.rank(demand);
 
-        let mut victims = Vec::new();
-        let mut freed = 0;
+        let mut offered = 0u64;
         let mut candidates = std::mem::take(&mut self.pool).into_iter();
-        while freed < demand.bytes
-            && victims.len() < most
+        while offered < demand.bytes
+            && self.offer.len() < most
             && let Some(candidate) = candidates.next()
         {
-            if let Some(victim) = check(snapshot, demand, candidate.key)? {
-                freed += victim.bytes;
-                victims.push(victim);
+            if let Some(victim) = check(snapshot, demand, candidate)? {
+                offered = offered.saturating_add(victim.bytes);
+                self.offer.push(victim);
             }
         }
         let mut bytes = 0;
@@ -121,10 +145,13 @@ impl Sweep {
             bytes <= MAX_KEY_BYTES
         };
         self.pool = candidates.take(POOL_KEYS).take_while(fits).collect();
-        if !victims.is_empty() {
+        if let Some(mean) = offered.checked_div(self.offer.len() as u64) {
+            self.mean_bytes = Some(mean);
             self.empty_laps = 0;
+        } else if self.is_exhausted() {
+            self.rests_until = Some(Instant::now() + (began.elapsed() * REST_FACTOR).min(MAX_REST));
         }
-        Ok(victims)
+        Ok(())
     }
 
     /// Adds up to `count` keys to the pool. It stops at the end of the last slot.
@@ -134,9 +161,10 @@ impl Sweep {
         demand: &Demand,
         count: usize,
     ) -> Result<(), CommandError> {
-        let is_volatile = matches!(demand.limit.setting.policy, Policy::Volatile(_));
+        let is_volatile = matches!(demand.policy, Policy::Volatile(_));
         let family = if is_volatile { Family::Expire } else { Family::Metadata };
         let full = self.pool.len() + count;
+        let deadline = Instant::now() + MAX_SAMPLING;
         let mut read_rows = 0;
         let mut key_bytes = 0;
         for slots in demand.slots.ranges() {
@@ -144,7 +172,9 @@ impl Sweep {
             range.start = range.start.max(self.position.clone());
             let mut rows = snapshot.scan(family, range)?;
             while let Some((row, value)) = rows.next()? {
-                if self.pool.len() >= full || read_rows >= MAX_ROWS || key_bytes >= MAX_KEY_BYTES {
+                let is_late = read_rows >= MIN_VICTIMS * SAMPLES && Instant::now() >= deadline;
+                let has_read_enough = read_rows >= MAX_ROWS || key_bytes >= MAX_KEY_BYTES;
+                if self.pool.len() >= full || has_read_enough || is_late {
                     self.position = row.to_vec();
                     return Ok(());
                 }
@@ -174,20 +204,20 @@ impl Sweep {
 
     fn add(&mut self, key: UserKey, expire_ms: u64) {
         let hash = accesses::hash(key.namespace, &key.key);
-        self.pool.push(Candidate { rank: 0, hash, key, expire_ms });
+        self.pool.push(Candidate { coldness: Reverse(0), hash, key, expire_ms });
     }
 
-    /// Sorts the pool, the least valuable key first. Those of earlier rounds may have been used.
-    fn rank(&mut self, limit: &Limit) {
+    /// Sorts the pool, the coldest key first. Those of earlier rounds may have been used.
+    fn rank(&mut self, demand: &Demand) {
         self.rounds += 1;
-        let order = limit.setting.policy.order().unwrap_or(Order::Random);
-        let now = limit.accesses.as_ref().map_or(Duration::ZERO, |table| table.now());
+        let order = demand.policy.order().unwrap_or(Order::Random);
+        let now = demand.accesses.as_ref().map_or(Duration::ZERO, |table| table.now());
         for candidate in &mut self.pool {
-            candidate.rank = match (&limit.accesses, order) {
-                (Some(table), _) => table.rank(candidate.hash, order, now),
-                (None, Order::Ttl) => candidate.expire_ms,
+            candidate.coldness = Reverse(match (&demand.accesses, order) {
+                (Some(table), _) => table.coldness(candidate.hash, order, now),
+                (None, Order::Ttl) => u64::MAX - candidate.expire_ms,
                 (None, _) => accesses::scramble(candidate.hash, self.rounds),
-            };
+            });
         }
         self.pool.sort_unstable();
         self.pool.dedup_by(|first, second| first.key == second.key);
@@ -210,17 +240,23 @@ fn next_row(databases: &BTreeSet<u32>, user: &UserKey) -> Option<[u8; 6]> {
 fn check(
     snapshot: &Snapshot<'_>,
     demand: &Demand,
-    user: UserKey,
+    candidate: Candidate,
 ) -> Result<Option<Victim>, CommandError> {
-    let row = user.metadata();
-    let Some(record) = snapshot.get(Family::Metadata, &row)? else { return Ok(None) };
+    let user = &candidate.key;
+    let Some(record) = snapshot.get(Family::Metadata, &user.metadata())? else { return Ok(None) };
     let Ok((_, deadlines)) = decode_deadlines(&record) else { return Ok(None) };
-    let needs_deadline = matches!(demand.limit.setting.policy, Policy::Volatile(_));
+    let needs_deadline = matches!(demand.policy, Policy::Volatile(_));
     if needs_deadline && deadlines.expire_ms == 0 || !demand.slots.contains(user.slot) {
         return Ok(None);
     }
-    let bytes = demand.tally.weigh(&row, &record).max(1);
-    let args = evict::words(user.key, &record);
+    // The eviction of a key that is not counted yet would not lower the count.
+    let Some(value_bytes) = Weight::bytes_of(&record) else { return Ok(None) };
+    let slot = snapshot.get(Family::SlotStats, &key::slot_stats(user.slot, user.namespace))?;
+    if slot.and_then(|it| SlotRecord::decode(&it).ok()?.usage.exact()).is_none() {
+        return Ok(None);
+    }
+    let bytes = value_bytes.saturating_add(user.key.len() as u64).max(1);
+    let args = evict::words(user.key.clone(), &record);
     let request = LogCommand::Client { namespace: user.namespace, command: evict::EVICT, args };
-    Ok(Some(Victim { slot: user.slot, request, bytes }))
+    Ok(Some(Victim { candidate, request, bytes }))
 }
