@@ -115,6 +115,12 @@ impl<'a> Cluster<'a> {
         due
     }
 
+    /// The machines whose stores are running.
+    pub fn running_stores(&self) -> impl Iterator<Item = &Machine> {
+        let stores = self.scenario.stores();
+        self.machines.iter().filter(move |it| it.is_running() && stores.contains(&it.context.host))
+    }
+
     /// Lets every server run. Returns why one has exited that must not.
     pub fn step(&mut self) -> io::Result<Option<String>> {
         let mut has_changed = false;

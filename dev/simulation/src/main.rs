@@ -59,7 +59,9 @@
 //!   10 s before, or refuses users although only meta servers are under a fault;
 //! * at the end, the stores' users or libraries differ, or lack an acknowledged change;
 //! * at the end, a key is not served, replicas differ or cannot be compared, or a slot does not
-//!   have exactly one owner.
+//!   have exactly one owner;
+//! * at the end, `neoctl verify` would find a problem in a store, such as a count of keys or bytes
+//!   that differs from a full scan.
 //!
 //! The operator makes only two repairs. It empties a restored directory that was rejected as stale,
 //! and it recovers Regions whose quorum is lost for good.
@@ -86,6 +88,7 @@
 //! | search | a search on any store has every acknowledged write, no expired document and no half of a transaction within a slot; `FLAT` equals brute force |
 //! | pipelines | the reads, writes, transactions and scripts of a pipeline take effect in the order sent; outside cluster mode also across Regions |
 //! | eviction | a cache ends within `maxmemory`, and a key that has lost its deadline is never evicted |
+//! | headroom | while a large value moves between slots below `maxmemory`, no key is evicted and no write refused |
 //! | deposed | a store that is cut off serves no old value, to a command, a transaction or a script |
 //! | feed | consumers that crash and resume get every acknowledged write once, in whole units, or a justified `CHANGESLOST`; replayed, every kind of effect gives the same keys |
 //!
@@ -97,7 +100,8 @@
 //! without hash tags. Steps of transactions are delayed and lost, and no lock may remain.
 //!
 //! 5% of the seeds also run `search`. With `--search` it is every seed's only workload. The
-//! same holds for `pipelines`, with 2.5% and `--pipelines`. `eviction` runs only with `--eviction`.
+//! same holds for `pipelines`, with 2.5% and `--pipelines`. `eviction` and `headroom` run only with
+//! `--eviction`.
 //!
 //! # Marked places
 //!
@@ -211,7 +215,7 @@ struct Options {
     /// Test only mixed pipelines: every seed has their workload, half of them across Regions
     #[arg(long, conflicts_with_all = ["plain", "feed", "spanning", "search", "stores"])]
     pipelines: bool,
-    /// Test only eviction: every seed has a cache with a volatile policy, and half follow a plot
+    /// Test only eviction: every seed has a limit, half stay below it, and half follow a plot
     #[arg(long)]
     #[arg(conflicts_with_all = ["plain", "feed", "spanning", "search", "pipelines", "stores"])]
     eviction: bool,

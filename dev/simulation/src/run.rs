@@ -11,15 +11,17 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use neokv_inspect::Source;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Names;
 use crate::clients::{Client, History};
 use crate::clock::{self, Context};
 use crate::faults::Cluster;
+use crate::machine::Machine;
 use crate::operator::Operator;
 use crate::process::{Exit, Process};
-use crate::scenario::{FAULTS, Scenario};
+use crate::scenario::{FAULTS, Scenario, host_name};
 use crate::trace::{self, Event};
 use crate::{invariants, liveness, network, pace, places, recovery, session, system, workloads};
 
@@ -151,9 +153,21 @@ fn drive(
         network::with(network::Network::step);
         clock::advance(TICK_MS);
     };
+    let exit = exit.and_then(|()| cluster.running_stores().try_for_each(verify));
     // The process ends next, and closing the engines would only take time.
     std::mem::forget((cluster, clients));
     Ok(exit)
+}
+
+/// Does the work of `neoctl verify` on a store's directory.
+fn verify(machine: &Machine) -> Exit {
+    let name = host_name(machine.context.host);
+    let source = Source::open(&machine.dir(), 0);
+    let source = source.map_err(|error| format!("a store cannot be read: {name}: {error}"))?;
+    match neokv_inspect::verify::verify(&source, &mut |_| {}).problems.first() {
+        Some(problem) => Err(format!("a store does not verify: {name}: {problem}")),
+        None => Ok(()),
+    }
 }
 
 /// The program of the clients and the operator.

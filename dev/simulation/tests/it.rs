@@ -103,3 +103,10 @@ fn eviction_spares_keys_without_a_deadline_and_repeats() {
     assert!(first.status.success() && first.stdout == second.stdout, "{printed}");
     assert!(printed.contains("--maxmemory-policy volatile-"), "{printed}");
 }
+
+#[test]
+fn eviction_takes_nothing_below_the_limit() {
+    let output = simulate("--eviction --seed 7 --trace");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.contains("headroom"), "{printed}");
+}

@@ -50,6 +50,7 @@ pub enum Workload {
     Search,
     Pipelines,
     Eviction,
+    Headroom,
     /// [`Workload::Append`] without hash tags.
     Untagged,
 }
@@ -95,13 +96,11 @@ impl DataPath {
 
     /// Whether the run spends its time on the workloads: on several, or on one of a mode.
     pub fn is_busy(&self) -> bool {
-        let others = self.workloads.iter().filter(|it| **it != Workload::Feed);
+        use Workload::{Eviction, Feed, Headroom, Pipelines, Search};
+        let others = self.workloads.iter().filter(|it| **it != Feed);
         self.spans
             || others.count() > 1
-            || matches!(
-                self.workloads[..],
-                [Workload::Feed | Workload::Search | Workload::Pipelines | Workload::Eviction]
-            )
+            || matches!(self.workloads[..], [Feed | Search | Pipelines | Eviction | Headroom])
     }
 }
 

@@ -16,10 +16,18 @@ impl Scenario {
             5 => self.follow((Plot::SlowSnapshots, 4, 3), rng),
             _ => {}
         }
-        self.data_path.workloads = vec![Workload::Eviction];
-        let order = pick(rng, ["lru", "lfu", "random", "ttl"]);
+        let mut policy = format!("volatile-{}", pick(rng, ["lru", "lfu", "random", "ttl"]));
+        // Six seeds in a row have the same workload, so that each meets every plot.
+        if (seed / 6).is_multiple_of(2) {
+            self.data_path.workloads = vec![Workload::Eviction];
+        } else {
+            self.data_path.workloads = vec![Workload::Headroom];
+            if rng.u8(..3) == 0 {
+                policy = "noeviction".into();
+            }
+        }
         let flags = &self.data_path.flags;
-        let flags = format!("{flags} --maxmemory {MAXMEMORY} --maxmemory-policy volatile-{order}");
+        let flags = format!("{flags} --maxmemory {MAXMEMORY} --maxmemory-policy {policy}");
         self.data_path.flags = flags.trim().into();
     }
 }

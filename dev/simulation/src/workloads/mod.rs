@@ -13,6 +13,7 @@
 //! | [`feed`] | the change feed has every acknowledged write once, and replays to the keyspace |
 //! | [`pipelines`] | the commands of a mixed pipeline take effect in the order sent |
 //! | [`eviction`] | a cache keeps to its limit, and no key without a deadline is evicted |
+//! | [`headroom`] | below the limit, no key is evicted and no write refused |
 //! | [`search`] | a search on any store sees every acknowledged write |
 
 mod append;
@@ -21,6 +22,7 @@ mod deposed;
 mod eviction;
 mod feed;
 mod flush;
+mod headroom;
 mod leases;
 mod model;
 mod pipelines;
@@ -88,6 +90,7 @@ async fn run_one(workload: Workload, scenario: &Scenario) -> Checked {
         Workload::Search => search::run(scenario).await,
         Workload::Pipelines => pipelines::run(scenario).await,
         Workload::Eviction => eviction::run(scenario).await,
+        Workload::Headroom => headroom::run(scenario).await,
         Workload::Deposed => deposed::run(scenario).await,
     }
 }
