@@ -2,12 +2,14 @@
 //!
 //! Apply stores sums of these numbers, so a change of them needs a format level.
 
-use super::{KeyRecord, SIZE, VERSION, read_header};
+use super::{KeyRecord, SIZE, VERSION, WIDE, read_header};
 use crate::count::{Signed, signed};
 use crate::error::DecodeError;
 use crate::layout::{self, Reader};
 use crate::metadata::KeyType;
 
+/// The flags of a string that is stored in its record.
+const INLINE_STRING: u8 = WIDE | 1;
 /// Bytes of the flags and the expiry.
 const PREFIX_BYTES: u64 = 9;
 /// Bytes of those, the version and the size.
@@ -38,7 +40,7 @@ impl Weight {
     ///
     /// # Errors
     /// That part of the record is corrupt.
-    #[inline]
+    #[inline(always)]
     pub fn of(record: &[u8]) -> Result<Weight, DecodeError> {
         let mut reader = Reader::new(record, layout::Off);
         let (form, _) = read_header(&mut reader)?;
@@ -67,6 +69,10 @@ impl Weight {
     /// still be deleted or replaced.
     #[inline]
     pub fn bytes_of(record: &[u8]) -> Option<u64> {
+        // Every SET asks twice, and reading the flags in full would add 1% to it.
+        if let [INLINE_STRING, _, _, _, _, _, _, _, _, value @ ..] = record {
+            return Some(value.len() as u64);
+        }
         if let Ok(Weight::Bytes(bytes)) = Weight::of(record) { Some(bytes) } else { None }
     }
 
@@ -80,6 +86,7 @@ impl Weight {
 }
 
 /// The count in the record of a collection in rows.
+#[inline(never)]
 fn counted_bytes(record: &[u8]) -> Result<Option<u64>, DecodeError> {
     let count = KeyRecord::decode(record)?.header().and_then(|header| header.bytes.exact());
     Ok(count.map(|bytes| bytes.0.max(0).cast_unsigned()))
