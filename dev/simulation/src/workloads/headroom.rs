@@ -34,6 +34,9 @@ pub async fn run(scenario: &Scenario) -> Checked {
     while pace::next_turn(50).await {
         moves += 1;
         move_to(&mut session, &format!("large{moves}")).await?;
+        // A collection that outlasts the run, whose count is then compared with its rows.
+        let note = Request::plain(format!("XADD moves MAXLEN 20 * move {moves}"));
+        check_admitted(&session.call("moves", note).await)?;
     }
     for (key, set) in residents {
         let look = session.insist(&key, Request::plain(format!("EXISTS {key}"))).await?;
@@ -61,7 +64,8 @@ async fn move_to(session: &mut Session, key: &str) -> Checked {
 
 fn check_admitted(call: &Call) -> Checked {
     match &call.reply {
-        Reply::Refused(why) if why.starts_with("OOM") => {
+        // A full disk answers OOM too.
+        Reply::Refused(why) if why.contains("'maxmemory'") => {
             Err(format!("a write was refused below the limit: at {} ms", call.ended))
         }
         _ => leaves(call).map(drop),
