@@ -80,22 +80,31 @@ fn one_store_cannot_give_its_cluster_a_limit() {
     let log = cluster.server(0).unwrap().log();
     assert!(log.contains("--maxmemory is 1000, but the cluster's maxmemory is 0"), "{log}");
     assert!(log.contains("use CONFIG SET"), "{log}");
-    assert!(cluster.add_store(&limit).is_err());
     until("the keys are counted", || cluster.reply(1, "DBSIZE") == "30");
 
-    assert_eq!(cluster.reply(1, "CONFIG SET maxmemory 1000 maxmemory-policy allkeys-lru"), "OK");
+    // It waits for the lease of the store that is down.
+    let client = &mut Connection::open_at(cluster.address(1).unwrap(), PATIENCE).unwrap();
+    check(client, &[("CONFIG SET maxmemory 1000 maxmemory-policy allkeys-lru", "OK")]);
     cluster.restart(0).unwrap();
     // From now on its options are unchanged, and it starts whatever the cluster has.
-    assert_eq!(cluster.reply(1, "CONFIG SET maxmemory 1gb"), "OK");
+    check(client, &[("CONFIG SET maxmemory 1gb", "OK")]);
     cluster.kill(0).unwrap();
     cluster.restart(0).unwrap();
     assert!(cluster.reply(0, "CONFIG GET maxmemory").contains("1073741824"));
 }
 
 #[test]
+fn a_store_that_joins_cannot_bring_a_limit() {
+    let mut cluster = Scenario::start(1, &[]);
+    let refusal = cluster.add_store(&["--maxmemory=1000"]).unwrap_err().to_string();
+    assert!(refusal.contains("the cluster's maxmemory is 0"), "{refusal}");
+    assert_eq!(cluster.reply(0, "CONFIG GET maxmemory"), r#"["maxmemory" "0"]"#);
+}
+
+#[test]
 fn the_options_of_a_new_cluster_become_its_limit() {
     let mut cluster = Scenario::start(1, &["--maxmemory=1gb"]);
-    let added = cluster.add_store(&["--maxmemory=1gb"]).unwrap();
+    let added = cluster.add_store(&[]).unwrap();
     assert!(cluster.reply(added, "CONFIG GET maxmemory").contains("1073741824"));
     assert_eq!(cluster.reply(0, "CONFIG SET slowlog-max-len 7 journal-size 1mb"), "OK");
     cluster.kill(added).unwrap();
