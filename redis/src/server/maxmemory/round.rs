@@ -143,7 +143,8 @@ fn choose(holdings: &[(u64, Holding)], mut excess: u64) -> Vec<u64> {
         for ((_, holding), taken) in holdings.iter().zip(&mut taken) {
             match holding.coldness.get(*taken).zip(holding.sizes.get(*taken)) {
                 Some((coldness, bytes)) => {
-                    if coldest.as_ref().is_none_or(|(best, ..)| coldness > *best) {
+                    let is_colder = coldest.as_ref().is_none_or(|(best, ..)| coldness > *best);
+                    if is_colder {
                         coldest = Some((coldness, bytes, taken));
                     }
                 }
