@@ -73,7 +73,7 @@ impl Weight {
         if let [INLINE_STRING, _, _, _, _, _, _, _, _, value @ ..] = record {
             return Some(value.len() as u64);
         }
-        if let Ok(Weight::Bytes(bytes)) = Weight::of(record) { Some(bytes) } else { None }
+        other_bytes(record)
     }
 
     /// The bytes of one row of a collection, whose value has this length.
@@ -83,6 +83,12 @@ impl Weight {
         let name = if kind == KeyType::List { 0 } else { subkey.len() };
         signed(name) + signed(value_length)
     }
+}
+
+/// [`Weight::bytes_of`] any other record. Inlined, it would keep the callers from being inlined.
+#[inline(never)]
+fn other_bytes(record: &[u8]) -> Option<u64> {
+    if let Ok(Weight::Bytes(bytes)) = Weight::of(record) { Some(bytes) } else { None }
 }
 
 /// The count in the record of a collection in rows.

@@ -187,6 +187,10 @@ impl Tx<'_> {
         (field, value): (&[u8], &[u8]),
         expire_ms: Option<u64>,
     ) -> Result<bool, CommandError> {
+        let gets_no_expiry = expire_ms.is_none_or(|ms| ms == 0);
+        if gets_no_expiry && let Some(is_new) = self.try_put_packed_field(hash, field, value)? {
+            return Ok(is_new);
+        }
         let mut old_length = None;
         let mut old_ms = 0;
         if !hash.is_empty() {
@@ -199,7 +203,7 @@ impl Tx<'_> {
         if is_new {
             hash.grow()?;
         }
-        if old_ms == 0 && expire_ms.is_none_or(|ms| ms == 0) {
+        if old_ms == 0 && gets_no_expiry {
             return Ok(is_new);
         }
         let has_expired = self.view().is_expired(old_ms);

@@ -104,6 +104,7 @@ impl Tx<'_> {
     }
 
     /// Writes the counts of the collections whose records have not changed otherwise, as by XACK.
+    #[cold]
     pub(super) fn write_resizes(&mut self) -> Result<(), CommandError> {
         while let Some(Resize { key, version, bytes }) = self.resizes.pop() {
             // The collection may be deleted or replaced by now.

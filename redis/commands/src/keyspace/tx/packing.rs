@@ -22,7 +22,7 @@ impl<'a> Tx<'a> {
     }
 
     /// Runs a command's handler.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn run<T>(
         &mut self,
         handler: impl FnOnce(&mut Self) -> Result<T, CommandError>,
@@ -93,6 +93,29 @@ impl<'a> Tx<'a> {
             self.index_score(c, double::decode_value(row.1)?, row.0)?;
         }
         Ok(false)
+    }
+
+    /// Stores a field without an expiry in the record, with one search instead of two. Returns
+    /// whether it is new, or `None` if the hash is in rows or the field does not fit.
+    #[inline]
+    pub(in crate::keyspace) fn try_put_packed_field(
+        &mut self,
+        hash: &mut OpenKey,
+        field: &[u8],
+        value: &[u8],
+    ) -> Result<Option<bool>, CommandError> {
+        let limit = self.pack_limit.unwrap_or(PackLimit::ROWS_ONLY);
+        let Some(elements) = self.edit(hash)? else { return Ok(None) };
+        let size_before = elements.header().size;
+        if !elements.try_put(field, value, limit) {
+            return Ok(None);
+        }
+        let is_new = elements.header().size > size_before;
+        self.note_element(hash, field);
+        if is_new {
+            hash.grow()?;
+        }
+        Ok(Some(is_new))
     }
 
     /// Removes an element from the record. Returns false if the caller must delete its row.
