@@ -238,6 +238,15 @@ pub enum StoreError {
         /// What is known against it.
         why: String,
     },
+    /// The directory is empty, and stores that could know an earlier one do not answer.
+    #[error(
+        "stores {stores:?} do not answer, and may have this Region already; start them and try \
+         again, or set `Config::trust_directory` if the Region has never existed"
+    )]
+    Unchecked {
+        /// The stores that the transport lists and could not ask.
+        stores: Vec<u64>,
+    },
     /// An entry of a Raft log is not where it must be.
     #[error("the Raft log of Region {region} is corrupt at index {index}: {why}")]
     DamagedLog {
@@ -349,7 +358,7 @@ impl StoreError {
             Self::Unknown { .. } => Action::Ask,
             Self::Group { .. } | Self::Io { .. } => Action::Stop,
             Self::UnknownRegion { .. } => Action::Elsewhere,
-            Self::Snapshot { .. } => Action::Retry,
+            Self::Snapshot { .. } | Self::Unchecked { .. } => Action::Retry,
         }
     }
 }

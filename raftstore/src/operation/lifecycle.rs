@@ -83,15 +83,16 @@ impl<M: StateMachine> Store<M> {
     /// the same, so all replicas begin alike and no replica is special.
     ///
     /// Only the other stores can tell a first start from an emptied directory. So the replica votes
-    /// once each other voter's store has checked this one, now or for an earlier Region. A lone
-    /// voter waits for nobody, so call this only when the Region is new: if it has grown onto
-    /// stores that cannot be reached now, there would be two of it.
+    /// once each other voter's store has checked this one, now or for an earlier Region. The
+    /// Region may also have grown onto further stores, so all that the transport lists are asked
+    /// before this store's first Region.
     ///
     /// # Errors
     ///
     /// [`StoreError::Create`] if the Region is here already, overlaps another one, or has no peer
     /// on this store. [`StoreError::Stale`] if another store knows an earlier directory of this
-    /// one; if that turns out later, the Region stops.
+    /// one; if that turns out later, the Region stops. [`StoreError::Unchecked`] if one of those
+    /// further stores does not answer.
     pub async fn bootstrap(&self, descriptor: Descriptor) -> Result<Arc<Region<M>>, StoreError> {
         let store = Arc::clone(&self.0);
         let region = descriptor.id;
@@ -109,7 +110,7 @@ impl<M: StateMachine> Store<M> {
         let peer = mine.ok_or_else(|| refuse("the Region has no peer on this store"))?.id;
         let replica = Replica { peer, state: ReplicaState::Member, epoch: descriptor.epoch };
         let work = async move {
-            store.ask_other_stores(&descriptor).await;
+            store.ask_other_stores(&descriptor).await?;
             let awaited = store.await_voters(&descriptor).await?;
             let new = Recorded { region, replica, descriptor: Some(descriptor) };
             let created = store.create(new).await?;

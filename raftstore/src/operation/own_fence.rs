@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   open        records the run; a directory that was found stale does not open
-//!   bootstrap   asks all stores that can be reached; awaits the other voters, and greets them
+//!   bootstrap   asks all stores outside the Region; awaits the other voters, and greets them
 //!   run         greets the stores of all Regions; once stale, stops every Region
 //! ```
 
@@ -96,13 +96,19 @@ impl<M: StateMachine> Inner<M> {
 
     /// Before a store's first Region is bootstrapped: asks the stores that are not in it whether
     /// they know an earlier directory. The Region may have grown onto them since it began.
-    pub(super) async fn ask_other_stores(&self, region: &Descriptor) {
-        let Some(greeter) = self.greeter.get() else { return };
-        if self.directory.all().is_empty() {
-            let mut stores = BTreeSet::from_iter(self.transport.stores());
-            stores.retain(|store| region.peers.iter().all(|peer| peer.store != *store));
-            greeter.check_with(&stores).await;
+    pub(super) async fn ask_other_stores(&self, region: &Descriptor) -> Result<(), StoreError> {
+        let Some(greeter) = self.greeter.get() else { return Ok(()) };
+        if !self.directory.all().is_empty() {
+            return Ok(());
         }
+        let mut stores = BTreeSet::from_iter(self.transport.stores());
+        stores.retain(|store| region.peers.iter().all(|peer| peer.store != *store));
+        let unreachable = greeter.check_with(&stores).await;
+        self.refuse_if_stale()?;
+        if unreachable.is_empty() || self.config.trust_directory {
+            return Ok(());
+        }
+        Err(StoreError::Unchecked { stores: unreachable })
     }
 
     /// Before a Region is bootstrapped: awaits those of its voters that share no Region with this

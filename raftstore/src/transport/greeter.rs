@@ -63,13 +63,21 @@ impl Greeter {
     }
 
     /// Asks these stores whether this one's directory is stale. Their answers vouch for nothing.
-    pub(crate) async fn check_with(&self, stores: &BTreeSet<u64>) {
+    /// Returns those that have not answered.
+    pub(crate) async fn check_with(&self, stores: &BTreeSet<u64>) -> Vec<u64> {
         let check = |store: u64| async move {
-            if let Ok(answer) = self.ask(store, &self.fence.greeting(store)).await {
-                self.fence.check_own(self.store, store, &answer);
+            match self.ask(store, &self.fence.greeting(store)).await {
+                Ok(answer) => {
+                    self.fence.check_own(self.store, store, &answer);
+                    None
+                }
+                // It has answered the probe alone, so it keeps no marks.
+                Err(TransportError::Garbled(_)) => None,
+                Err(_) => Some(store),
             }
         };
-        join_all(stores.iter().copied().map(check)).await;
+        let unreachable = join_all(stores.iter().copied().map(check)).await;
+        unreachable.into_iter().flatten().collect()
     }
 
     /// Greets a store. Its answer vouches for this one, or finds it stale.

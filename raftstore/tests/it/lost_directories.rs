@@ -240,6 +240,10 @@ async fn a_region_that_has_grown_from_one_voter_is_not_bootstrapped_again() {
     first.close().await;
 
     let emptied = start(&network, 1, tempdir().unwrap()).await;
+    network.isolate(1);
+    let refused = emptied.store.bootstrap(region_on(&[1])).await;
+    assert!(matches!(&refused, Err(StoreError::Unchecked { stores }) if *stores == [2, 3]));
+    network.heal_all();
     let refused = emptied.store.bootstrap(region_on(&[1])).await;
     assert!(matches!(refused, Err(StoreError::Stale { .. })), "{refused:?}");
     assert!(emptied.store.regions().is_empty());
