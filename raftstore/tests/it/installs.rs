@@ -189,7 +189,6 @@ async fn a_replica_that_is_destroyed_during_its_install_is_gone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_creations_at_once_one_succeeds() {
     let (_network, [node, other]) = two_stores().await;
-    other.close().await;
     for round in 0..10 {
         let (low, peer) = (slots(0, 8192), 100 + round);
         let mut descriptor = lone(1, 1, low);
@@ -216,4 +215,5 @@ async fn of_two_creations_at_once_one_succeeds() {
         assert!(node.store.region(1).is_none());
     }
     node.close().await;
+    other.close().await;
 }
