@@ -85,7 +85,16 @@ impl Server {
 
     /// As [`Server::neokv`], but of another build: the `neokv` at this path.
     pub fn neokv_at(binary: &Path, extra: &[&str]) -> io::Result<Server> {
-        Server::start(Program::Neokv(binary.to_path_buf()), &[], extra, None)
+        Server::neokv_at_under(binary, &[], extra)
+    }
+
+    /// As [`Server::neokv_at`], with these variables in its environment.
+    pub fn neokv_at_under(
+        binary: &Path,
+        environment: &[(&str, &OsStr)],
+        extra: &[&str],
+    ) -> io::Result<Server> {
+        Server::start(Program::Neokv(binary.to_path_buf()), environment, extra, None)
     }
 
     /// As [`Server::neokv`], with these variables in its environment; see

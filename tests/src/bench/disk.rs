@@ -5,43 +5,37 @@
 //! `--disk-latency 0` uses the real disk, and keeps files out of the page cache.
 //!
 //! 50 clients choose uniformly from 1,200,000 strings of 500 bytes and 300,000 hashes of ten
-//! 100-byte fields. Such a hash would take 1,060 bytes packed, so NeoKV stores it in subkey rows.
+//! 100-byte fields.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::Size;
-use super::clients::Crowd;
+use super::against::{OtherBuild, Speeds};
 use super::columns::{self, Column, column};
+use super::dataset::{self, CLIENTS, KVROCKS, LARGER_THAN_MEMORY, NEOKV};
 use super::figures::verdict;
 use super::procfs::{peak_bytes, written_at_rest};
-use super::redis_benchmark::{Commands, Load, generator_over, rate_of};
+use super::redis_benchmark::rate_of;
 use super::scaled;
 use super::{median, page_cache, peers};
 use crate::cluster::{self, Cluster};
 use crate::process::Server;
 use crate::slow_disk::SlowDisk;
 
-const STRINGS: u32 = 1_200_000;
-const HASHES: u32 = 300_000;
-const CLIENTS: u32 = 50;
 /// Seconds of one server's turn.
 const TURN: f64 = 2.0;
 
-const NEOKV: &str = "--memory 256mb";
 const STORE: &str = "--proxy --cluster-mode no";
-const KVROCKS: &str =
-    "--workers 50 --rocksdb.write_options.sync yes --rocksdb.block_cache_size 128";
 
-/// A row: its name, its command, its pipeline, and the target against Kvrocks. In a command, `$s`
-/// is a string's key, `$h` a hash's, and a number after `$` the length of a value.
+/// A row: its name, its [command](dataset), its pipeline, and the target against Kvrocks.
 type Test = (&'static str, &'static str, u32, f64);
 
 const TESTS: [Test; 7] = [
     ("GET", "GET $s", 1, 1.1),
     ("GET, pipelines of 16", "GET $s", 16, 1.5),
-    ("MGET of 10", "MGET $s $s $s $s $s $s $s $s $s $s", 1, 1.0),
+    ("MGET of 10", dataset::MGET, 1, 1.0),
     ("HGETALL", "HGETALL $h", 1, 1.2),
     ("SET", "SET $s $500", 1, 1.0),
     ("HSET of one field", "HSET $h f3 $100", 1, 1.0),
@@ -51,19 +45,16 @@ const TESTS: [Test; 7] = [
 const SCRIPT: &str = "EVAL redis.call('HGET',KEYS[1],'f3');\
     return(redis.call('HSET',KEYS[1],'f4',ARGV[1])) 1 $h $100";
 
-const FILLS: [&str; 2] = [
-    "SET $s $500",
-    "HSET $h f0 $100 f1 $100 f2 $100 f3 $100 f4 $100 f5 $100 f6 $100 f7 $100 f8 $100 f9 $100",
-];
-
 /// What is measured.
 #[derive(Clone, Copy)]
-pub struct Plan {
+pub struct Plan<'a> {
     /// The time of a read; a sync takes twice as long. Zero measures the real disk, with the data
     /// files kept out of the page cache.
     pub latency: Duration,
     /// Whether NeoKV is three stores.
     pub is_cluster: bool,
+    /// Another build, which runs as one server.
+    pub other: Option<&'a OtherBuild>,
 }
 
 /// The rate, the disk reads per command, and the milliseconds of a cached GET.
@@ -71,8 +62,8 @@ type Turn = [f64; 3];
 
 struct Row {
     test: Test,
-    /// Of NeoKV and of Kvrocks.
-    turns: [Vec<Turn>; 2],
+    /// Of NeoKV, of Kvrocks and of the other build.
+    turns: [Vec<Turn>; 3],
 }
 
 impl Row {
@@ -104,12 +95,12 @@ struct Candidate<'a> {
     name: &'static str,
     server: &'a Server,
     disk: &'a SlowDisk,
-    plan: Plan,
+    plan: Plan<'a>,
     scale: f64,
 }
 
 /// Measures all rows, NeoKV started with these further arguments, and prints each line.
-pub fn measure(neokv: &[&str], plan: Plan, size: Size, print: impl Fn(&str)) -> io::Result<()> {
+pub fn measure(neokv: &[&str], plan: Plan<'_>, size: Size, print: impl Fn(&str)) -> io::Result<()> {
     let (disk, words) = (SlowDisk::new()?, NEOKV.split(' ').chain(neokv.iter().copied()));
     if !plan.is_cluster {
         let server = Server::neokv_under(&disk.environment(), &Vec::from_iter(words))?;
@@ -148,7 +139,7 @@ fn applied_index(cluster: &Cluster, store: usize) -> io::Result<u64> {
 
 fn compare(
     (server, disk): (&Server, &SlowDisk),
-    plan: Plan,
+    plan: Plan<'_>,
     Size { rounds, scale }: Size,
     print: impl Fn(&str),
     mut after_turn: impl FnMut() -> io::Result<()>,
@@ -157,19 +148,26 @@ fn compare(
     let found = found.map_err(|why| print(&format!("Kvrocks: skipped, {why}"))).ok();
     let start = |_| Server::kvrocks(&other_disk.environment(), &Vec::from_iter(KVROCKS.split(' ')));
     let kvrocks = found.map(start).transpose()?;
+    let third_disk = SlowDisk::new()?;
+    let options = Vec::from_iter(NEOKV.split(' '));
+    let other = plan.other.map(|it| it.start(&third_disk.environment(), &options)).transpose()?;
     let ours = Candidate { name: "NeoKV", server, disk, plan, scale };
     let theirs = |server| Candidate { name: "Kvrocks", server, disk: &other_disk, ..ours };
+    let others = |server| Candidate { name: "the other build", server, disk: &third_disk, ..ours };
     let theirs = kvrocks.as_ref().map(theirs);
-    let all = Vec::from_iter([ours].into_iter().chain(theirs));
-    all.iter().try_for_each(Candidate::fill)?;
+    let others = other.as_ref().map(others);
+    let all = [Some(ours), theirs, others];
+    all.iter().flatten().try_for_each(Candidate::fill)?;
     print(&columns::header(COLUMNS));
+    let mut speeds = Speeds::default();
     for test in TESTS {
         let mut row = Row { test, turns: Default::default() };
         // The first round warms up, and each tells how many requests fill the next turn.
-        let mut requests = [scaled(20_000, scale); 2];
+        let mut requests = [scaled(20_000, scale); 3];
         for round in 0..=rounds {
             for ((candidate, turns), requests) in all.iter().zip(&mut row.turns).zip(&mut requests)
             {
+                let Some(candidate) = candidate else { continue };
                 let turn = candidate.turn(test, (*requests).max(2 * CLIENTS * test.2))?;
                 after_turn()?;
                 *requests = scaled(1, turn[0] * TURN * scale);
@@ -177,45 +175,29 @@ fn compare(
             }
         }
         print(&columns::line(COLUMNS, &row));
+        if let Some((own, other)) = row.median(0, 0).zip(row.median(2, 0)) {
+            speeds.add(test.0, own / other);
+        }
     }
-    all.iter().try_for_each(|Candidate { name, server, .. }| {
-        peak_bytes(server).map(|it| print(&format!("{name}: at most {} MiB resident", it >> 20)))
-    })
+    for Candidate { name, server, .. } in all.iter().flatten() {
+        print(&format!("{name}: at most {} MiB resident", peak_bytes(server)? >> 20));
+    }
+    speeds.print(print);
+    Ok(())
 }
 
 impl Candidate<'_> {
-    /// How many keys a command chooses from.
-    fn keys(&self, command: &str) -> u32 {
-        scaled(if command.contains("$h") { HASHES } else { STRINGS }, self.scale).max(1)
-    }
-
     /// Writes the data, and then slows the disk down.
     fn fill(&self) -> io::Result<()> {
-        for fill in FILLS {
-            let crowd = Crowd {
-                clients: CLIENTS,
-                pipeline: 32,
-                requests: self.keys(fill),
-                seed: 1,
-                command: &|number, random, connection| {
-                    let key = format!("{number:012}");
-                    connection.queue(&words(fill, &key, |value| random.fill(value)));
-                },
-                is_right: |reply| !reply.is_error(),
-            };
-            crowd.run(self.server)?;
-        }
+        LARGER_THAN_MEMORY.fill(self.server, self.scale)?;
         self.server.connect()?.words("SET hot value")?;
         written_at_rest(self.server)?;
         self.disk.delay(self.plan.latency, 2 * self.plan.latency)
     }
 
     fn turn(&self, (_, command, pipeline, _): Test, requests: u32) -> io::Result<Turn> {
-        let load = Load { commands: Commands::Words(&[]), clients: CLIENTS, pipeline, requests };
-        let mut generator = generator_over(self.server, &load, requests, self.keys(command));
-        let letters = |value: &mut [u8]| value.fill_with(|| fastrand::u8(b'a'..=b'z'));
-        let words = words(command, "__rand_int__", letters);
-        generator.args(words.iter().map(|word| String::from_utf8_lossy(word).into_owned()));
+        let keys = LARGER_THAN_MEMORY.keys(command, self.scale);
+        let generator = dataset::generator(self.server, command, pipeline, requests, keys);
         let (before, is_over) = (self.disk.reads()?, AtomicBool::new(false));
         let (connection, dir) = (self.server.connect()?, self.server.data());
         std::thread::scope(|scope| {
@@ -230,20 +212,6 @@ impl Candidate<'_> {
             Ok([rate?, reads, probe.join().map_err(panicked)??])
         })
     }
-}
-
-/// The words of a command, for the key with this number.
-fn words(command: &str, key: &str, mut fill: impl FnMut(&mut [u8])) -> Vec<Vec<u8>> {
-    let word = |word: &str| match word.strip_prefix('$') {
-        Some(length) if let Ok(length) = length.parse() => {
-            let mut value = vec![0; length];
-            fill(&mut value);
-            value
-        }
-        Some(kind) => format!("{kind}:{key}").into(),
-        None => word.into(),
-    };
-    command.split(' ').map(word).collect()
 }
 
 /// The mean milliseconds of a GET of one key, which is sent now and then until the turn is over.

@@ -11,6 +11,7 @@
 //! | `redis_benchmark`, `node` | load from stock clients |
 //! | [`procfs`] | what serving it costs the server's process |
 //! | `columns`, `figures` | tables, and single figures with a target |
+//! | `against` | another build beside this one |
 //! | `peers` | common commands, beside Redis, Valkey and Kvrocks |
 //! | [`sweep`] | every command, beside Valkey and Kvrocks; `neoctl` on a million keys |
 //! | `shared` | one connection for many tasks |
@@ -22,6 +23,7 @@
 //! | `tenants` | one namespace beside another that does its worst |
 //! | `loading` | loading more data than fits in memory, beside Kvrocks |
 //! | `disk`, `page_cache` | such a data set on a disk that takes time, beside Kvrocks |
+//! | `large`, `dataset` | the same in the page cache, and a million keys in memory |
 //! | `collections` | small collections, a script and BullMQ, beside Valkey and Kvrocks |
 //! | `keys` | writes over many keys, with CPU time, memory and disk, beside the same |
 //! | `json` | a path of JSON documents, beside Kvrocks |
@@ -32,6 +34,7 @@
 //! | [`cost`] | instructions and other counts that repeat |
 //! | [`sustained`] | minutes of writes beside paced clients, with plots |
 
+mod against;
 mod applications;
 pub mod arguments;
 mod backup;
@@ -42,12 +45,14 @@ pub mod cluster;
 mod collections;
 mod columns;
 pub mod cost;
+mod dataset;
 mod disk;
 pub mod figures;
 mod generator;
 mod journal;
 mod json;
 mod keys;
+mod large;
 mod loading;
 mod node;
 mod page_cache;

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 
+use super::against::OtherBuild;
 use super::arguments::{names, positive, scale, time};
 use super::cluster::elastic::MEASURES;
 use super::cluster::{grown, spanning};
 use super::{
     Size, applications, backup, bloom, cache, cluster, collections, cost, disk, journal, json,
-    keys, loading, peers, proportion, queues, ranks, shared, sustained, sweep, tenants,
+    keys, large, loading, peers, proportion, queues, ranks, shared, sustained, sweep, tenants,
 };
 use crate::cluster::relay::parse_rtt;
 use crate::process::prefer_programs_in;
@@ -78,6 +79,10 @@ struct ServerOptions {
     /// Sweep only the requests with one of these commands
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     commands: Vec<String>,
+    /// Directory of another build. In sweep, misses, million and disk it takes turns with this
+    /// one, and the rows that have become slower are listed
+    #[arg(long, value_name = "DIR", value_parser = OtherBuild::in_directory)]
+    against: Option<OtherBuild>,
 }
 
 #[derive(Args)]
@@ -163,6 +168,12 @@ struct Run<'a> {
     options: &'a ServerOptions,
 }
 
+impl Run<'_> {
+    fn other(&self) -> Option<&OtherBuild> {
+        self.options.against.as_ref()
+    }
+}
+
 /// A benchmark of one server.
 struct Benchmark {
     name: &'static str,
@@ -182,7 +193,9 @@ const fn if_named(name: &'static str, run: fn(&Run<'_>) -> io::Result<()>) -> Be
 /// They follow the rows of [`peers`], and precede those of [`journal`].
 const BENCHMARKS: &[Benchmark] = &[
     always("shared", |it| shared::measure(it.neokv, it.size, print)),
-    always("sweep", |it| sweep::measure(it.neokv, it.size, &it.options.commands, print)),
+    always("sweep", |it| {
+        sweep::measure(it.neokv, it.other(), it.size, &it.options.commands, print)
+    }),
     always("tools", |it| sweep::tools::measure(it.neokv, it.size.scale, print)),
     always("applications", |it| applications::measure(it.neokv, it.size, print)),
     always("collections", |it| collections::measure(it.neokv, it.size, print)),
@@ -200,12 +213,17 @@ const BENCHMARKS: &[Benchmark] = &[
     if_named("cache", |it| cache::hit_rates(it.neokv, it.size.scale, print)),
     if_named("cache-queue", |it| cache::beside_queue(it.neokv, it.size.scale, print)),
     if_named("tenants", |it| tenants::measure(it.neokv, it.size, print)),
+    if_named("million", |it| large::MILLION.measure(it.neokv, it.other(), it.size, print)),
+    if_named("misses", |it| large::MISSES.measure(it.neokv, it.other(), it.size, print)),
     if_named("disk", |it| on_slow_disk(it, false)),
     if_named("disk-cluster", |it| on_slow_disk(it, true)),
 ];
 
+/// The benchmarks in which another build can take turns.
+const ALTERNATING: [&str; 4] = ["sweep", "million", "misses", "disk"];
+
 fn on_slow_disk(run: &Run<'_>, is_cluster: bool) -> io::Result<()> {
-    let plan = disk::Plan { latency: run.options.disk_latency, is_cluster };
+    let plan = disk::Plan { latency: run.options.disk_latency, is_cluster, other: run.other() };
     disk::measure(run.neokv, plan, run.size, print)
 }
 
@@ -249,6 +267,14 @@ impl ServerOptions {
             let defaults = BENCHMARKS.iter().filter(|it| it.is_default && !self.peers);
             peers::tests().into_iter().chain(defaults.map(|it| it.name)).collect()
         });
+        if self.against.is_some()
+            && let Some(test) = only.iter().find(|test| !ALTERNATING.contains(test))
+        {
+            let able = ALTERNATING.join(",");
+            return Err(usage(format!(
+                "the test {test} does not support --against; use --only {able}"
+            )));
+        }
         let size = Size { rounds: self.size.rounds, scale: self.size.scale };
         let run = Run { neokv: &self.common.arguments(), size, options: self };
         if peers::tests().iter().any(|name| only.contains(name)) {

@@ -130,6 +130,19 @@ fn writes_over_many_keys_have_rates_memory_and_disk() {
 }
 
 #[test]
+fn another_build_takes_turns_in_the_tables_of_many_keys() {
+    let own = built_binary("neokv").unwrap();
+    let directory = own.parent().unwrap().to_str().unwrap();
+    let size = ["--rounds", "1", "--scale", "0.001"];
+    let text = bench(&[&size[..], &["--only", "million,misses", "--against", directory]].concat());
+    let rows = text.lines().filter(|line| line.starts_with(['G', 'H', 'M', 'S', 'l']));
+    let ratios = Vec::from_iter(rows.map(|row| row.rsplit(' ').next().unwrap().parse::<f64>()));
+    assert_eq!(ratios.len(), 12, "{text}");
+    assert!(ratios.into_iter().all(|ratio| ratio.unwrap() > 0.0), "{text}");
+    assert_eq!(text.matches(" of 6 rows below 0.9").count(), 2, "{text}");
+}
+
+#[test]
 fn a_slow_disk_has_seven_rates_and_the_memory() {
     let text = bench(&["--rounds", "1", "--scale", "0.001", "--only", "disk"]);
     let mut lines = text.lines().skip_while(|line| !line.starts_with("test ")).skip(1);

@@ -27,6 +27,7 @@ const BEFORE_COMMAND: [&str; 8] = ["$", ">", "{", "*", "do", "then", "sudo", "ex
 const EXEMPT: &[&str] = &[
     // Flags of other programs.
     "-- ARGUMENTS",
+    "--against DIR",
     "--only TEST,...",
     "--programs DIR",
     "--regions",

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use self::keys::Keys;
 use self::rows::Request;
+use super::against::{OtherBuild, Speeds, TOLERANCE};
 use super::columns::{self, Column, column, number};
 use super::peers::{KVROCKS, VALKEY, load_keys, start_if_installed};
 use super::procfs::{gained, run_times, written_at_rest};
@@ -26,6 +27,10 @@ const PIPELINE: u32 = 16;
 
 /// How long one server gets one request in a round.
 const TURN: Duration = Duration::from_millis(25);
+
+/// Pairs of turns of two builds.
+const MIN_PAIRS: usize = 2;
+const MAX_PAIRS: usize = 12;
 
 /// A request may cost this many times the processor time of Valkey, and of Kvrocks.
 const LIMITS: [f64; 2] = [10.0, 1.25];
@@ -63,6 +68,7 @@ const COLUMNS: &[Column<Row>] = &[
 /// Runs the requests that contain one of these words, or all if there is none.
 pub fn measure(
     neokv: &[&str],
+    other: Option<&OtherBuild>,
     size: Size,
     words: &[String],
     mut print: impl FnMut(&str),
@@ -70,24 +76,33 @@ pub fn measure(
     let own = Server::neokv(neokv)?;
     let valkey = start_if_installed(&VALKEY, "1", &mut print)?;
     let kvrocks = start_if_installed(&KVROCKS, "2", &mut print)?;
+    let other = other.map(|build| build.start(&[], &[])).transpose()?;
     let keys = Keys::at_scale(size.scale);
-    for server in [&own].into_iter().chain(&valkey).chain(&kvrocks) {
+    for server in [&own].into_iter().chain(&other).chain(&valkey).chain(&kvrocks) {
         load_keys(server, scaled(OTHER_KEYS, size.scale.min(1.0)))?;
         keys.fill(server)?;
     }
     // The write-behind of the keys must not count against the first requests.
     written_at_rest(&own)?;
+    other.iter().try_for_each(|server| written_at_rest(server).map(drop))?;
     let mut rows = Vec::new();
+    let mut speeds = Speeds::default();
     for request in rows::all().filter(|it| it.has_any(words)) {
         let turn = Turn { request: &request, keys: &keys, time: TURN.mul_f64(size.scale) };
         let refused = |why| io::Error::other(format!("NeoKV refuses `{}`: {why}", request.text));
-        let own = turn.cost(&own, size.rounds)?.map_err(refused)?;
+        let cost = turn.cost(&own, size.rounds)?.map_err(refused)?;
         let on_peer = |peer: &Option<Server>| match peer {
             Some(peer) => turn.cost(peer, size.rounds).map(Result::ok),
             None => Ok(None),
         };
+        if let Some(other) = &other
+            && let Ok(speed) = turn.speed(&own, other)?
+        {
+            let size = if request.is_large { "large" } else { "small" };
+            speeds.add(format!("{:.62} ({size})", request.text), speed);
+        }
         let peers = [on_peer(&valkey)?, on_peer(&kvrocks)?];
-        rows.push(Row { request, own, peers });
+        rows.push(Row { request, own: cost, peers });
     }
     rows.sort_by(|one, other| other.excess().total_cmp(&one.excess()));
     print(&columns::header(COLUMNS));
@@ -104,6 +119,7 @@ pub fn measure(
             ));
         }
     }
+    speeds.print(print);
     Ok(())
 }
 
@@ -144,6 +160,25 @@ impl Turn<'_> {
             costs.extend((round > 0).then(|| nanos as f64 / 1e3 / f64::from(sent)));
         }
         Ok(Ok(median(costs)))
+    }
+
+    /// The speed of this build as a multiple of the other's. Other work only ever adds time, so the
+    /// best turn of each counts. A request that seems slower gets further turns.
+    fn speed(&self, own: &Server, other: &Server) -> Answered<f64> {
+        let mut own_best = f64::INFINITY;
+        let mut other_best = f64::INFINITY;
+        for pair in 1..=MAX_PAIRS {
+            for (server, best) in [(own, &mut own_best), (other, &mut other_best)] {
+                match self.cost(server, 1)? {
+                    Ok(cost) => *best = best.min(cost),
+                    refused => return Ok(refused),
+                }
+            }
+            if pair >= MIN_PAIRS && other_best / own_best >= TOLERANCE {
+                break;
+            }
+        }
+        Ok(Ok(other_best / own_best))
     }
 
     fn send(&self, to: &mut Connection, count: u32, random: &mut fastrand::Rng) -> Answered<()> {
