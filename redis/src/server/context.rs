@@ -34,6 +34,7 @@ use crate::process::budget::{self, Shares};
 use crate::process::disk::DiskGuard;
 use crate::process::identity::NodeIdentity;
 use crate::process::memory_limit::memory_limit;
+use crate::server::avg_ttl::AvgTtls;
 use crate::session::tracking::Tracking;
 use crate::state::admin::Admin;
 use crate::state::changed_keys::ChangedKeys;
@@ -85,6 +86,7 @@ pub struct Context {
     pub cluster_mode: bool,
     /// For INFO and the metrics.
     pub(crate) reports: Reports,
+    pub(super) avg_ttls: AvgTtls,
     /// The connections.
     pub clients: Clients,
     /// The counters.
@@ -170,6 +172,7 @@ impl Context {
             schema,
             cluster_mode: settings.config.cluster_mode,
             reports: Reports::default(),
+            avg_ttls: AvgTtls::default(),
             clients,
             stats: ServerStats::new(names()),
             blocking_reads: Semaphore::new(shares.blocking_reads),

@@ -60,6 +60,7 @@
 //! | [`remote`] | running a command on the store that leads the Region |
 //! | `context`, [`host`], [`report`] | what all connections share, and what commands see of it |
 //! | [`stored_bytes`] | how many bytes each namespace stores, for the report |
+//! | [`avg_ttl`] | a sample of the TTLs, for the report |
 //! | [`maxmemory`] | confirming that a namespace is over its limit, and evicting keys |
 //!
 //! [`writes`]: execution::writes
@@ -67,6 +68,7 @@
 //! [`pressure`]: connection::pressure
 
 pub(crate) mod admission;
+mod avg_ttl;
 pub(crate) mod blocking;
 pub mod connection;
 pub(crate) mod context;

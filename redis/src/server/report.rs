@@ -4,12 +4,9 @@ use std::collections::BTreeMap;
 
 use neokv_encoding::catalog::LIBRARIES;
 use neokv_encoding::count::Signed;
-use neokv_encoding::family::Family;
-use neokv_encoding::field_expiry::Cause;
-use neokv_encoding::key::ExpireKey;
 use neokv_encoding::raft::LogId;
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read, SlotTotals};
+use neokv_engine::{Engine, EngineError, SlotTotals};
 use neokv_raftstore::Status;
 
 use super::routing::scope;
@@ -23,9 +20,6 @@ use crate::process::usage::{Cpu, Memory};
 use crate::state::facts::{Activity, ExpiryFacts, Facts, RaftFacts, ServerFacts, TenantActivity};
 use crate::state::slots::SlotSet;
 use crate::state::stats::errors::without_script_codes;
-
-/// The rows of the expiry index that `avg_ttl` is the mean of. As in Redis, it is a sample.
-const TTL_SAMPLES: usize = 1024;
 
 /// Everything that INFO and the metrics tell. It takes about a millisecond, because it asks engine,
 /// kernel and allocator.
@@ -163,26 +157,9 @@ fn count_databases(context: &Context, owner: u32) -> Result<BTreeMap<u8, SlotTot
 /// The mean TTL of a sample of each database's keys in milliseconds, by its index.
 fn avg_ttls(context: &Context, owner: u32) -> Result<BTreeMap<u8, u64>, EngineError> {
     let databases = &context.services.databases;
-    let now_ms = clock::now_us() / 1000;
-    let range = KeyRange::of_slots(SlotRange::ALL);
-    let mut rows = context.engine.cursor(Family::Expire, range, Direction::Forward)?;
-    let mut samples = BTreeMap::<u8, Vec<u128>>::new();
-    for _ in 0..TTL_SAMPLES {
-        let Some((row, cause)) = rows.next()? else { break };
-        // The time of any other row may be that of a field.
-        if let Ok(ExpireKey { expire_ms, namespace, .. }) = ExpireKey::decode(row)
-            && Cause::decode(cause) == Ok(Cause::Key)
-            && databases.owner(namespace) == owner
-            && expire_ms > now_ms
-        {
-            samples
-                .entry(databases.index(namespace))
-                .or_default()
-                .push((expire_ms - now_ms).into());
-        }
-    }
-    let mean = |ttls: &[u128]| ttls.iter().sum::<u128>() / ttls.len() as u128;
-    Ok(samples.iter().map(|(index, ttls)| (*index, mean(ttls).try_into().unwrap_or(0))).collect())
+    let means = context.avg_ttls.get(&context.engine)?.into_iter();
+    let own = means.filter(|(stored, _)| databases.owner(*stored) == owner);
+    Ok(own.map(|(stored, mean)| (databases.index(stored), mean)).collect())
 }
 
 /// Raft, summed over the Regions.
