@@ -206,6 +206,12 @@ pub trait StateMachine: Send + Sync + 'static {
         Ok(())
     }
 
+    /// About how many bytes of memory a reply takes. Implement it if short commands can have large
+    /// replies: the store then proposes nothing while callers have many to take.
+    fn reply_weight(&self, _reply: &Self::Reply) -> usize {
+        0
+    }
+
     /// Whether a full queue takes this command all the same, because others wait for it.
     fn is_urgent(&self, _command: &Self::Command) -> bool {
         false

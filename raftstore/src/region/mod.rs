@@ -31,7 +31,7 @@ use crate::base::error::{ProposeError, ReadError, StoreError};
 use crate::base::metrics;
 use crate::base::region_clock::RegionClock;
 use crate::config::Config;
-use crate::group::propose::{Caller, Done, Progress, Proposer, SubmissionResult};
+use crate::group::propose::{AnswerReceiver, Caller, Done, Progress, Proposer};
 use crate::group::read::ReadRounds;
 use crate::group::{Pace, Raft};
 use crate::health::monitor::Ineligible;
@@ -185,7 +185,7 @@ impl<M: StateMachine> Region<M> {
         epoch: Epoch,
         commands: Vec<M::Command>,
         caller: Option<&Caller>,
-    ) -> Result<oneshot::Receiver<SubmissionResult<M>>, ProposeError> {
+    ) -> Result<AnswerReceiver<M::Command, M::Reply>, ProposeError> {
         // One that has left this store serves nothing, but gives the commands back.
         let submitted = if self.published.serving() || self.shape.is_removed() {
             self.proposer.submit(epoch, commands, caller)

@@ -35,7 +35,7 @@ use crate::base::error::StoreError;
 use crate::base::metrics;
 use crate::config::{Config, Execution};
 use crate::group::Periods;
-use crate::group::propose::{EvaluatorSlot, QueueQuota, Rounds};
+use crate::group::propose::{EvaluatorSlot, QueueQuota, Rounds, UntakenReplies};
 use crate::group::read::Confirmations;
 use crate::health::flow::FlowControl;
 use crate::health::space::SpaceAlarm;
@@ -132,6 +132,7 @@ pub(crate) struct Inner<M: StateMachine> {
     tails: Arc<TailBudget>,
     load_budgets: Arc<LoadBudgets>,
     quota: QueueQuota,
+    untaken: UntakenReplies,
     flow: Arc<FlowControl>,
     rounds: Rounds,
     evaluator: EvaluatorSlot<M>,
@@ -371,6 +372,7 @@ impl<M: StateMachine> Inner<M> {
             tails: TailBudget::new(config.tails_bytes),
             load_budgets: LoadBudgets::new(config.tails_bytes),
             quota: QueueQuota::new(config.queue_bytes),
+            untaken: UntakenReplies::default(),
             flow: Arc::default(),
             ownership: Ownership::default(),
             creation: Arc::default(),

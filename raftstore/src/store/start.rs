@@ -204,6 +204,7 @@ impl<M: StateMachine> Inner<M> {
             shape: Arc::clone(&shape),
             clock: applier.parts().clock.clone(),
             quota: self.quota.clone(),
+            untaken: self.untaken.clone(),
             flow: Arc::clone(&self.flow),
             loader: Arc::clone(&self.loader),
         };

@@ -26,6 +26,11 @@ const BUDGET: ReadBudget = ReadBudget { rows: 1024, bytes: 256 << 10 };
 /// The most rows that all joined reads of one entry may read. A look-up counts as eight.
 pub(super) const ENTRY_ROWS: u32 = 64 << 10;
 
+/// Once a client's requests have answered this many bytes, its further ones come back. Its
+/// connection sends them again when the client has read enough. Without this, every client that
+/// does not read could leave a whole entry's replies behind.
+pub(crate) const SUBMISSION_REPLY_BYTES: u64 = 512 << 10;
+
 /// Whether a command is a read of keys whose work a budget can bound.
 pub(crate) fn is_short_read(command: &Command, args: &Args) -> bool {
     matches!(command.handler, Handler::Read(_, mode) if mode != ReadMode::Blocking)

@@ -17,6 +17,7 @@ use neokv_resp::Reply;
 
 use super::fenced::Fenced;
 use super::interests::{Tenure, tenure};
+use super::joined::SUBMISSION_REPLY_BYTES;
 use super::observe::count_lookups;
 use super::waiters::{End, Waiter};
 use super::{RedisEvaluator, RunNotes};
@@ -27,6 +28,7 @@ use crate::command::declare::keys::keys;
 use crate::command::declare::{Role, Scope};
 use crate::command::{CommandResult, Handler, args, pubsub};
 use crate::error::CommandError;
+use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{Draft, LogCommand, Mark, Statement};
 use crate::namespace::{DATABASES, in_database};
 use crate::peers::rpc::{Requester, User};
@@ -93,6 +95,29 @@ pub(super) struct Effects {
     pub(super) claimed: Vec<(Arc<Waiter>, End)>,
 }
 
+/// What the current submission has answered.
+#[derive(Default)]
+struct SubmissionReplies {
+    /// The position after its last request.
+    end: usize,
+    bytes: u64,
+}
+
+impl SubmissionReplies {
+    /// Counts the reply to the request at `index`. True if the rest of its submission must wait.
+    fn add(&mut self, requesters: &Attachments, index: usize, bytes: u64) -> bool {
+        // Finding a submission's end takes time, and 4,096 such replies fit the limit.
+        if bytes <= SUBMISSION_REPLY_BYTES / 4096 {
+            return false;
+        }
+        if index >= self.end {
+            *self = SubmissionReplies { end: requesters.submission_end(index), bytes: 0 };
+        }
+        self.bytes = self.bytes.saturating_add(bytes);
+        self.bytes >= SUBMISSION_REPLY_BYTES
+    }
+}
+
 /// A state that a [`Run`] can return to.
 #[derive(Clone, Copy)]
 pub(super) struct Checkpoint {
@@ -155,7 +180,9 @@ impl<'e> Run<'e> {
     pub(super) fn requests(&mut self, commands: &[LogCommand]) -> Vec<Outcome<Reply>> {
         let (began, mut outcomes) = (Instant::now(), Vec::with_capacity(commands.len()));
         self.adopt_clocks(commands);
-        let (start, mut deferred_until) = (self.draft.mark(), 0);
+        let start = self.draft.mark();
+        let mut deferred_until = 0;
+        let mut replies = SubmissionReplies::default();
         for (index, command) in commands.iter().enumerate() {
             if !outcomes.is_empty() && (self.draft.is_full() || self.has_used_slice(began)) {
                 break;
@@ -164,11 +191,10 @@ impl<'e> Run<'e> {
                 break;
             }
             self.aborted = None;
-            let is_here = self.has_keys_of(command);
-            if !is_here {
+            if !self.has_keys_of(command) {
                 deferred_until = self.requesters.submission_end(index);
             }
-            if !is_here || index < deferred_until {
+            if index < deferred_until {
                 outcomes.push(Outcome::Misrouted);
                 continue;
             }
@@ -186,19 +212,7 @@ impl<'e> Run<'e> {
             self.budget = self.budget_of(index, command);
             let before = self.checkpoint();
             let lookups = self.draft.lookups().counts();
-            let requester = self.requesters.get::<Requester>(index);
-            self.user = requester.and_then(|it| it.user.as_deref());
-            self.no_touch = requester.is_some_and(|it| it.no_touch);
-            let result = self.metered(&mut meter, |run| match requester {
-                Some(Requester { report_keys: true, .. }) => run.reported(command),
-                Some(Requester { messages, .. }) if !messages.is_empty() => {
-                    run.commit_and_publish(command, messages)
-                }
-                _ => run.request(command),
-            });
-            if let Err(CommandError::Locked(key)) = &result {
-                self.deferral = Some(Deferral::Locked(key.clone()));
-            }
+            let result = self.request_at(index, command, &mut meter);
             if let Some(why) = self.deferral.take() {
                 outcomes.push(self.defer(command, why, before));
                 // The next commands of its client must not overtake it.
@@ -213,7 +227,12 @@ impl<'e> Run<'e> {
                 self.rollback(before);
                 failure(&error)
             });
-            self.draft.hold(&reply);
+            let bytes = reply_bytes(&reply);
+            self.draft.hold_bytes(bytes);
+            let can_come_back = self.holds_writes && !self.is_spanning();
+            if can_come_back && replies.add(self.requesters, index, bytes) {
+                deferred_until = replies.end;
+            }
             outcomes.push(Outcome::Reply(reply));
             self.propagate(before.mark);
             self.draft.release(start, before.mark);
@@ -221,6 +240,29 @@ impl<'e> Run<'e> {
         }
         self.evaluator.services.admin.keyspace.add(self.draft.lookups());
         outcomes
+    }
+
+    /// Runs the request at `index` in the way that its client has asked for.
+    fn request_at(
+        &mut self,
+        index: usize,
+        command: &LogCommand,
+        meter: &mut Option<Meter>,
+    ) -> CommandResult {
+        let requester = self.requesters.get::<Requester>(index);
+        self.user = requester.and_then(|it| it.user.as_deref());
+        self.no_touch = requester.is_some_and(|it| it.no_touch);
+        let result = self.metered(meter, |run| match requester {
+            Some(Requester { report_keys: true, .. }) => run.reported(command),
+            Some(Requester { messages, .. }) if !messages.is_empty() => {
+                run.commit_and_publish(command, messages)
+            }
+            _ => run.request(command),
+        });
+        if let Err(CommandError::Locked(key)) = &result {
+            self.deferral = Some(Deferral::Locked(key.clone()));
+        }
+        result
     }
 
     /// Whether all keys of a request are in this Region.

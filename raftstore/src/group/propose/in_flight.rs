@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::caller::{Done, Progress};
 use super::queue::{Returned, Waiter};
+use super::quota::Share;
 use super::round::Round;
 use crate::base::error::ProposeError;
 use crate::base::metrics;
@@ -22,6 +23,8 @@ use crate::machine::Outcome;
 pub(super) trait EntryEvents<C, R>: Send + Sync {
     /// These commands were left out of their entry, all of their caller's: they are next.
     fn put_back(&self, left: Vec<Returned<C, R>>);
+    /// These outcomes go to a caller. They count as untaken while the result is kept.
+    fn count_replies(&self, done: &[Done<C, R>]) -> Option<Share>;
     /// An entry is settled: committed, or over without.
     fn settled(&self);
     /// An entry of so many bytes is over: the window has room.
@@ -117,7 +120,8 @@ impl<C, R> InFlight<C, R> {
                 let version = self.version;
                 untouched.push(Returned { commands: rest, version, answer, deadline });
             } else {
-                waiter.answer.send(Ok(Progress { done, rest }));
+                let counted = self.events.count_replies(&done);
+                waiter.answer.send_counted(Ok(Progress { done, rest }), counted);
             }
         }
         if !untouched.is_empty() {
@@ -223,10 +227,9 @@ fn lost_count() -> ProposeError {
 #[cfg(test)]
 mod tests {
     use neokv_encoding::slot::SlotRange;
-    use tokio::sync::oneshot;
 
     use super::*;
-    use crate::group::propose::queue::AnswerSender;
+    use crate::group::propose::answer::{AnswerReceiver, AnswerSender};
     use crate::testing;
 
     /// Counts what it is told.
@@ -240,6 +243,9 @@ mod tests {
         fn put_back(&self, left: Vec<Returned<char, u8>>) {
             self.put_back.lock().extend(left.into_iter().map(|one| one.commands));
         }
+        fn count_replies(&self, _: &[Done<char, u8>]) -> Option<Share> {
+            None
+        }
         fn settled(&self) {
             self.counts.lock().0 += 1;
         }
@@ -248,7 +254,7 @@ mod tests {
         }
     }
 
-    type Wait = oneshot::Receiver<Result<Progress<char, u8>, ProposeError>>;
+    type Wait = AnswerReceiver<char, u8>;
 
     fn shape() -> Arc<Descriptor> {
         Arc::new(testing::descriptor(1, SlotRange::ALL))

@@ -47,12 +47,13 @@
 //! refused.
 //!
 //! Modules, each using only those before it: [`caller`] who submits and what comes back, [`quota`]
-//! how much may wait in the whole store, [`window`] how much may be in flight, [`round`] when the
-//! next entry leaves, [`queue`] the submissions and how entries are cut from them, [`in_flight`]
-//! entries on their way, [`proposer`] the task.
+//! how much may wait in the whole store, [`answer`] the way back, [`window`] how much may be in
+//! flight, [`round`] when the next entry leaves, [`queue`] the submissions and how entries are cut
+//! from them, [`in_flight`] entries on their way, [`proposer`] the task.
 //!
 //! [`ProposeError::Unknown`]: crate::ProposeError::Unknown
 
+mod answer;
 mod caller;
 mod in_flight;
 mod proposer;
@@ -61,9 +62,8 @@ mod quota;
 mod round;
 mod window;
 
+pub(crate) use answer::{AnswerReceiver, UntakenReplies};
 pub use caller::{Caller, Done, Progress};
-pub(crate) use proposer::{
-    EvaluationParts, EvaluatorSlot, Proposer, ProposerParts, SubmissionResult,
-};
+pub(crate) use proposer::{EvaluationParts, EvaluatorSlot, Proposer, ProposerParts};
 pub(crate) use quota::QueueQuota;
 pub(crate) use round::Rounds;

@@ -10,17 +10,18 @@ use neokv_engine::RowKeys;
 use neokv_engine::simulation::Place;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::evaluate::Evaluations;
 pub(crate) use self::evaluate::{EvaluationParts, EvaluatorSlot};
 use self::responder::{EntryResponder, Offer};
 use self::stamps::Stamps;
+use super::answer::{AnswerReceiver, AnswerSender, UntakenReplies};
 use super::caller::{Caller, Done, Progress};
 use super::in_flight::{AllInFlight, EntryEvents, InFlight};
-use super::queue::{AnswerSender, CommandTraits, Draft, EntryLimits, Queue, Returned, Submission};
-use super::quota::QueueQuota;
+use super::queue::{CommandTraits, Draft, EntryLimits, Queue, Returned, Submission};
+use super::quota::{QueueQuota, Share};
 use super::round::{Floor, Round, Rounds};
 use super::window::Window;
 use crate::base::blocking::delay_at;
@@ -50,10 +51,6 @@ type SubmissionOf<M> = Submission<<M as StateMachine>::Command, <M as StateMachi
 type ReturnedOf<M> = Returned<<M as StateMachine>::Command, <M as StateMachine>::Reply>;
 type DraftOf<M> = Draft<<M as StateMachine>::Command, <M as StateMachine>::Reply>;
 
-/// What a caller is told about its submission in the end.
-pub(crate) type SubmissionResult<M> =
-    super::queue::SubmissionResult<<M as StateMachine>::Command, <M as StateMachine>::Reply>;
-
 /// One Region's proposer.
 pub(crate) struct Proposer<M: StateMachine> {
     parts: ProposerParts<M>,
@@ -82,6 +79,7 @@ pub(crate) struct ProposerParts<M: StateMachine> {
     pub(crate) shape: Arc<Shape>,
     pub(crate) clock: RegionClock,
     pub(crate) quota: QueueQuota,
+    pub(crate) untaken: UntakenReplies,
     pub(crate) flow: Arc<FlowControl>,
     pub(crate) loader: Arc<Loader>,
 }
@@ -123,7 +121,7 @@ impl<M: StateMachine> Proposer<M> {
         epoch: Epoch,
         commands: Vec<M::Command>,
         caller: Option<&Caller>,
-    ) -> Result<oneshot::Receiver<SubmissionResult<M>>, ProposeError> {
+    ) -> Result<AnswerReceiver<M::Command, M::Reply>, ProposeError> {
         let ProposerParts { region, machine, quota, .. } = &self.parts;
         let (region, version) = (*region, epoch.version);
         // From here on the caller has an answer to wait for, whatever happens to its commands.
@@ -204,6 +202,9 @@ impl<M: StateMachine> Proposer<M> {
         while let Some(bytes) = self.ready().await {
             if self.parts.published.sleep.is_asleep() {
                 Box::pin(group::wake_leader(&raft, &self.parts.published, self.timeout / 4)).await;
+            }
+            if self.parts.untaken.are_too_many() {
+                Box::pin(self.parts.untaken.wait()).await;
             }
             let balance = match self.limit() {
                 Some(limit) => Box::pin(self.throttle(&mut credit, limit)).await,
@@ -459,6 +460,10 @@ impl<M: StateMachine> EntryEvents<M::Command, M::Reply> for Proposer<M> {
         } else {
             queue.put_back(back);
         }
+    }
+
+    fn count_replies(&self, done: &[Done<M::Command, M::Reply>]) -> Option<Share> {
+        self.parts.untaken.count_outcomes(&*self.parts.machine, done)
     }
 
     fn settled(&self) {

@@ -4,12 +4,10 @@ mod fair;
 
 use std::collections::VecDeque;
 
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::caller::{Caller, Progress};
+use super::answer::AnswerSender;
 use super::quota::Share;
-use crate::base::error::ProposeError;
 use crate::config::Config;
 use crate::machine::attachments::Attachments;
 
@@ -30,42 +28,6 @@ impl From<&Config> for EntryLimits {
             queue_commands: config.queue_commands,
             command_bytes: config.command_bytes,
         }
-    }
-}
-
-/// What a caller is told in the end.
-pub(super) type SubmissionResult<C, R> = Result<Progress<C, R>, ProposeError>;
-
-/// Where the outcomes of a submission go: once.
-#[derive(Debug)]
-pub(super) struct AnswerSender<C, R> {
-    sender: Option<oneshot::Sender<SubmissionResult<C, R>>>,
-    /// The client, and when it submitted.
-    pub(super) caller: Option<(Caller, Instant)>,
-}
-
-impl<C, R> AnswerSender<C, R> {
-    /// An answer, and where its caller waits for it.
-    pub(super) fn new() -> (AnswerSender<C, R>, oneshot::Receiver<SubmissionResult<C, R>>) {
-        let (sender, receiver) = oneshot::channel();
-        (AnswerSender { sender: Some(sender), caller: None }, receiver)
-    }
-
-    /// Tells the caller, unless that was done before or it does not wait. Whether the caller was
-    /// told.
-    pub(super) fn send(&mut self, result: SubmissionResult<C, R>) -> bool {
-        self.sender.take().is_some_and(|sender| sender.send(result).is_ok())
-    }
-
-    /// Whether the caller was told something.
-    pub(super) fn is_sent(&self) -> bool {
-        self.sender.is_none()
-    }
-
-    /// Whether the client has left, and its write has waited too long to be proposed for it.
-    pub(super) fn is_abandoned(&self) -> bool {
-        let caller = self.caller.as_ref();
-        caller.is_some_and(|(caller, since)| caller.has_left() && since.elapsed() >= Caller::GRACE)
     }
 }
 

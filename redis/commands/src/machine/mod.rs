@@ -246,6 +246,10 @@ impl StateMachine for RedisMachine {
         ranges::all(descriptor.slots)
     }
 
+    fn reply_weight(&self, reply: &Reply) -> usize {
+        usize::try_from(reply_bytes(reply)).unwrap_or(usize::MAX / 2)
+    }
+
     fn is_urgent(&self, request: &LogCommand) -> bool {
         request.calls().any(|(_, words)| crate::command::spanning::frees_locks(words))
     }

@@ -15,7 +15,7 @@ use neokv_resp::Reply;
 use super::exec::Exec;
 use super::order::RoundLimit;
 use crate::command::acl::check::ScriptUser;
-use crate::evaluate::joined::{is_joined, only_joins};
+use crate::evaluate::joined::{SUBMISSION_REPLY_BYTES, is_joined, only_joins};
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement, Transaction};
 use crate::peers::rpc::Requester;
@@ -273,7 +273,9 @@ impl WritesInOrder {
     /// Notes how many of the commands of a round have been answered.
     #[inline]
     pub(super) fn note_round(&mut self, carried: usize, answered: usize) {
-        if self.has_joined {
+        // After large replies the others come back. Sending them all in each round is quadratic.
+        let has_large_replies = self.held >= SUBMISSION_REPLY_BYTES;
+        if self.has_joined || has_large_replies || answered == carried {
             self.limit.note(carried, answered);
         }
     }

@@ -5,6 +5,7 @@ mod connections;
 mod machine;
 mod memory;
 mod tls;
+mod unread;
 
 use std::ffi::OsString;
 use std::io::Read;

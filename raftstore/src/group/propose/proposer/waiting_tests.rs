@@ -66,6 +66,7 @@ fn proposer() -> Arc<Proposer<Weights>> {
         shape: Arc::new(Shape::new(descriptor, testing::member(1), Arc::new(NoRoutes))),
         clock: RegionClock::new(config.clock.clone(), 0),
         quota: QueueQuota::new(1000),
+        untaken: UntakenReplies::default(),
         flow: Arc::default(),
     };
     Proposer::new(parts, &config)
@@ -201,7 +202,7 @@ fn submit_as(
     proposer: &Proposer<Weights>,
     tenant: u32,
     weight: usize,
-) -> oneshot::Receiver<SubmissionResult<Weights>> {
+) -> AnswerReceiver<usize, ()> {
     proposer.submit(epoch(), vec![weight], Some(&Caller::default().of_tenant(tenant))).unwrap()
 }
 
