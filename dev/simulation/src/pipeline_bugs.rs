@@ -29,6 +29,15 @@ pub const PIPELINE_BUGS: &[Bug] = &[
         edits: &[["redis/commands/src/machine/draft/budgeted.rs", "read.is_spent()", "false"]],
     },
     Bug {
+        name: "a pipeline's reads on the pool change places",
+        seeds: (40, ""),
+        edits: &[[
+            "redis/src/server/leader/in_order.rs",
+            "finished.lock().push(ran)",
+            "finished.lock().insert(0, ran)",
+        ]],
+    },
+    Bug {
         name: "a pipeline's read is repeated after a failover",
         seeds: (100, ""),
         edits: &[["redis/src/server/execution/writes/outcomes.rs", "index >= in_doubt", "true"]],

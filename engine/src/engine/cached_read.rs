@@ -41,6 +41,17 @@ impl Engine {
         });
     }
 
+    /// Whether [`Engine::prefetch`] saves more than it costs.
+    #[inline]
+    pub fn prefetch_pays(&self) -> bool {
+        self.0.rows.prefetch_pays() || simulation::chooses(Place::Prefetch)
+    }
+
+    /// Brings those of the rows that are in the row cache into the processor's caches.
+    pub fn prefetch(&self, keys: &RowKeys) {
+        keys.by_family(|family, keys| self.0.rows.prefetch(family, keys));
+    }
+
     /// What the row cache knows of a row. It counts neither as a look-up nor as a use.
     pub fn peek(&self, family: Family, key: &[u8]) -> Option<Option<Slice<'_>>> {
         self.0.rows.peek(family, key).map(|found| found.map(Slice::of_row))

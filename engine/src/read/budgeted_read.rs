@@ -43,6 +43,14 @@ impl<'a> BudgetedRead<'a> {
         BudgetedRead { snapshot, remaining: Remaining::new(budget, tier) }
     }
 
+    /// For a read whose result is the answer, and no preparation for another attempt. A row that
+    /// only it has asked for then displaces nothing from the row cache.
+    #[must_use]
+    pub fn for_last_use(mut self) -> Self {
+        self.snapshot.is_last_use = true;
+        self
+    }
+
     /// Whether something was refused with [`crate::EngineError::BudgetExceeded`]. Then no answer
     /// built from this read counts.
     pub fn is_spent(&self) -> bool {

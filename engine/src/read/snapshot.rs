@@ -45,6 +45,8 @@ pub struct Snapshot<'a> {
     rows: &'a RowTable,
     readers: &'a Readers,
     open: OpenRead<'a>,
+    /// Whether no later read is known to need its rows.
+    pub(crate) is_last_use: bool,
 }
 
 impl<'a> Snapshot<'a> {
@@ -55,7 +57,7 @@ impl<'a> Snapshot<'a> {
         simulation::stall(Place::Snapshot);
         let mut options = ReadOptions::default();
         options.set_snapshot(&raw);
-        Snapshot { db, options, raw, rows, readers, open }
+        Snapshot { db, options, raw, rows, readers, open, is_last_use: false }
     }
 
     /// Like [`Read::cursor`], for a walk over much data that will not be read again soon: it does
@@ -118,7 +120,10 @@ impl<'a> Snapshot<'a> {
         let found = may_read_file(|| {
             self.db.raw().get_pinned_cf_opt(self.db.handle(family), key, options)
         })?;
-        self.rows.keep(family, key, found.as_deref(), self.open.at);
+        // An absent row is small, and its slot's filter learns from it.
+        if !self.is_last_use || found.is_none() || self.rows.admits(family, key) {
+            self.rows.keep(family, key, found.as_deref(), self.open.at);
+        }
         Ok(found.map(Slice::pinned))
     }
 

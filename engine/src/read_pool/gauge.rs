@@ -18,6 +18,9 @@ const VALID_FOR: Duration = Duration::from_secs(1);
 /// The weight of a load in the moving averages is one in this many.
 const WINDOW: u32 = 64;
 
+/// On a fast disk one load in this many is timed. RocksDB reads the clock a dozen times for it.
+const TIMED_EVERY: u32 = 8;
+
 /// What the loads in progress may hold together.
 const IN_FLIGHT_BYTES: u64 = 32 << 20;
 
@@ -31,9 +34,22 @@ pub(super) struct Gauge {
     /// The size of the largest recent load. It rises at once, because memory depends on it.
     bytes: u64,
     pub(super) measured_at: Option<Instant>,
+    /// The loads that have read a file since then.
+    untimed: u32,
 }
 
 impl Gauge {
+    /// Whether the next load should be timed.
+    pub(super) fn wants_time(&self, now: Instant) -> bool {
+        self.untimed >= TIMED_EVERY - 1 || !self.is_fast(now)
+    }
+
+    /// Adds a load that has read a file and was not timed.
+    pub(super) fn record_size(&mut self, bytes: u64) {
+        self.bytes = bytes.max(self.bytes);
+        self.untimed = self.untimed.saturating_add(1);
+    }
+
     /// Adds a load that has read at least one block.
     pub(super) fn record(&mut self, blocks: u64, bytes: u64, time: Duration, now: Instant) {
         let sample = time / u32::try_from(blocks).unwrap_or(u32::MAX).max(1);
@@ -43,6 +59,7 @@ impl Gauge {
         self.bounded_wait = add(self.bounded_wait, sample.min(LONGEST));
         self.bytes = bytes.max(if window > 1 { self.bytes / 8 * 7 } else { 0 });
         self.measured_at = Some(now);
+        self.untimed = 0;
     }
 
     /// How many threads keep one core busy.

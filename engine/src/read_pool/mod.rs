@@ -159,6 +159,15 @@ impl ReadPool {
         }
     }
 
+    /// Whether the recent file reads have come from the page cache, so that none is worth
+    /// overlapping with another.
+    pub fn has_fast_disk(&self) -> bool {
+        match simulation::simulator() {
+            Some(simulator) => !simulator.chooses(Place::Prefetch),
+            None => self.0.state.lock().gauge.is_fast(Instant::now()),
+        }
+    }
+
     /// Notes that a request has given up waiting.
     pub fn count_refusal(&self) {
         // A load that hangs earns nothing, yet the next write would hang too.

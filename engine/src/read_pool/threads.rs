@@ -177,13 +177,15 @@ impl Shared {
     fn run(self: &Arc<Self>, state: &mut MutexGuard<'_, State>, (load, group): Job) {
         let (Load { work, is_first }, tenant, purpose) = (load, group.tenant, group.purpose);
         group.has_begun.store(true, Ordering::Relaxed);
-        state.class(tenant).taken_at = Some(Instant::now());
+        let now = Instant::now();
+        let is_timed = purpose != Purpose::Hint && state.gauge.wants_time(now);
+        state.class(tenant).taken_at = Some(now);
         state.class(tenant).set_running(Some((Arc::downgrade(&group), purpose)));
         self.wake(state, tenant);
         let (more, read) = MutexGuard::unlocked(state, || {
             // A load that panics has only failed to bring rows into memory.
             let run = || catch_unwind(AssertUnwindSafe(|| work(&self.engine))).unwrap_or_default();
-            let (more, read) = measure_reads(purpose != Purpose::Hint, run);
+            let (more, read) = measure_reads(is_timed, run);
             if read.bytes >= LARGE_BYTES && purpose != Purpose::Hint {
                 self.engine.0.health.has_large_rows.store(true, Ordering::Relaxed);
                 if purpose == Purpose::Miss {
@@ -196,7 +198,11 @@ impl Shared {
         });
         state.class(tenant).set_running(None);
         if read.blocks > 0 && purpose != Purpose::Hint {
-            state.gauge.record(read.blocks, read.bytes, read.time, Instant::now());
+            if is_timed {
+                state.gauge.record(read.blocks, read.bytes, read.time, Instant::now());
+            } else {
+                state.gauge.record_size(read.bytes);
+            }
             state.counts.blocks += read.blocks;
             state.counts.missed_commands += u64::from(is_first && purpose != Purpose::Apply);
         }

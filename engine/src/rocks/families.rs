@@ -133,6 +133,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(options: &Options) -> Shared {
         let cache_bytes = options.block_cache_bytes.max(MIB);
+        // With HyperClockCache, reads that miss took 20% to 45% more processor time.
         let cache = Cache::new_lru_cache(cache_bytes);
         // Writers are never stopped for the memtable budget: RocksDB flushes the largest memtable
         // instead.

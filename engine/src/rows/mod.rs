@@ -71,6 +71,7 @@ pub(crate) mod key_counts;
 pub(crate) mod needed;
 mod page;
 pub(crate) mod pending;
+mod prefetch;
 mod ranges;
 pub mod readers;
 mod release;
@@ -351,6 +352,21 @@ impl RowTable {
         shard.insert(row);
         drop(shard);
         self.make_room(room::looks_for(weight));
+    }
+
+    /// Whether a row that a read has found in RocksDB should be [kept](Self::keep), although that
+    /// read needs it no more. In a full table it must have been missed before.
+    pub(crate) fn admits(&self, family: Family, key: &[u8]) -> bool {
+        // Eviction holds a full table just below its bound.
+        if self.shards.held() < self.bounds.rows / 16 * 15 {
+            return true;
+        }
+        let hash = self.shards.hash(family, key);
+        let is_repeated = self.doorkeeper.take(hash);
+        if !is_repeated {
+            self.doorkeeper.note(hash);
+        }
+        is_repeated
     }
 
     /// Walks the rows of a range, as `sight` sees them.

@@ -158,6 +158,30 @@ mod tests {
     }
 
     #[test]
+    fn a_full_table_admits_a_row_only_at_its_second_miss() {
+        let table = table();
+        assert!(table.admits(Family::Subkey, &field("early", 0)), "there is room");
+        (0..20_000).for_each(|number| look_up(&table, &field("other", number)));
+        let key = field("late", 0);
+        assert!(!table.admits(Family::Subkey, &key));
+        assert!(table.admits(Family::Subkey, &key));
+    }
+
+    #[test]
+    fn a_prefetch_waits_for_no_lock_and_is_no_lookup() {
+        let table = table();
+        let keys =
+            Vec::from_iter((0..40).map(|number| field(&format!("key{}", number / 2), number)));
+        keys.iter().take(30).for_each(|key| look_up(&table, key));
+        let before = table.stats();
+        let locked = table.shards.of(Family::Subkey, &keys[0]);
+        table.prefetch(Family::Subkey, &Vec::from_iter(keys.iter().map(Vec::as_slice)));
+        drop(locked);
+        let after = table.stats();
+        assert_eq!((after.hits, after.misses, after.rows), (before.hits, before.misses, 30));
+    }
+
+    #[test]
     fn written_rows_stay_up_to_the_limit_and_long_ones_do_not_exceed_it() {
         let (table, readers) = (table(), Readers::new());
         let write = |number: u32, value: &[u8]| {

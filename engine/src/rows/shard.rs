@@ -334,7 +334,7 @@ pub(crate) fn hash_of(hasher: &SeedableRandomState, family: Family, bytes: &[u8]
 /// All parts.
 #[derive(Debug)]
 pub(crate) struct Shards {
-    shards: Box<[Mutex<Shard>]>,
+    pub(super) shards: Box<[Mutex<Shard>]>,
     hasher: SeedableRandomState,
     held: Arc<Held>,
     /// Slots that may have rows in `metadata`, in `expire` and in `slot_stats`, a bit for each.

@@ -304,7 +304,7 @@ impl<M: StateMachine> Region<M> {
         budget: ReadBudget,
         work: impl FnOnce(&BudgetedRead<'_>, u64) -> T,
     ) -> Result<T, ReadError> {
-        let read = self.engine.read_within(budget, Tier::Disk);
+        let read = self.engine.read_within(budget, Tier::Disk).for_last_use();
         let result = work(&read, self.instant(point));
         self.confirm(point).map(|()| result)
     }

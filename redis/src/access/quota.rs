@@ -150,6 +150,11 @@ impl Quota {
         self.bytes.take(self.since_began(now), self.limits.bytes, bytes);
     }
 
+    /// Checks that bytes are left.
+    pub(crate) fn check_bytes(&self, now: Instant) -> Result<(), OverQuota> {
+        self.check(self.bytes.wait(self.since_began(now)), self.limits.bytes, "bytes")
+    }
+
     /// Checks that run time is left.
     pub(crate) fn check_time(&self) -> Result<(), OverQuota> {
         self.check_time_at(self.since_began(Instant::now()))

@@ -33,7 +33,7 @@ pub(crate) struct Exchange {
     pub(crate) routes: Routes,
     pub(crate) reads: ReadState,
     pub(crate) writes: WriteState,
-    loaded: Loaded,
+    pub(crate) loaded: Loaded,
 }
 
 impl Exchange {

@@ -12,15 +12,18 @@
 //! ([`writes`](super::execution::writes)). Whatever is not gathered flushes first, so that it sees
 //! the writes before it and its reply comes after theirs.
 //!
-//! Reads that follow no write never go near the log ([`reading`]); those that have to wait do so
-//! together ([`waiting`]). WATCH, a watched transaction and a [`blocking`] command run alone.
+//! Reads that follow no write never go near the log ([`reading`]). Those that have to wait do so
+//! together ([`waiting`]), and look up their rows together ([`segment`]). WATCH, a watched
+//! transaction and a [`blocking`] command run alone.
 //!
 //! While writes are in the log, the connection reads nothing from its socket: the client's own send
 //! buffer is the backpressure.
 
 mod gathering;
 mod reading;
+mod segment;
 mod waiting;
+mod waiting_read;
 
 use std::mem;
 use std::sync::Arc;
@@ -66,6 +69,8 @@ pub(crate) struct Pipeline {
     /// Reads that have begun; writes came after them.
     waiting: WaitingReads,
     writes: GatheredWrites,
+    /// Whether writes were taken out of `writes`, and are not all answered yet.
+    is_writing: bool,
     /// The store has a lease until then at least. Kept here, so that a command reads no clock.
     lease_end: Instant,
 }
@@ -78,6 +83,7 @@ impl Pipeline {
             exchange,
             waiting: WaitingReads::default(),
             writes: GatheredWrites::default(),
+            is_writing: false,
             lease_end,
         }
     }
@@ -128,8 +134,10 @@ impl Pipeline {
         if self.waiting.is_empty() {
             return Ok(());
         }
+        let reads = mem::take(&mut self.waiting);
+        let has_open_writes = self.is_writing || !self.writes.is_empty();
         // In a box, like every future here that most connections never need.
-        Box::pin(waiting::answer_in_turn(&mut self.exchange, mem::take(&mut self.waiting))).await
+        Box::pin(waiting::answer_in_turn(&mut self.exchange, reads, has_open_writes)).await
     }
 
     /// Answers bytes that are no command. The start of the next command is unknown, so the
@@ -245,6 +253,10 @@ impl Pipeline {
     /// Runs a command in the way that its declaration asks for.
     async fn run(&mut self, call: Call) -> Result<(), CloseReason> {
         let command = call.command;
+        if self.waiting.is_ready() && !matches!(command.handler, Handler::Read(..)) {
+            // They have only waited for further reads, and gain nothing from joining a write.
+            self.answer_waiting().await?;
+        }
         self.exchange.link.last_command = call.position;
         if self.exchange.context.services.admin.pause.is_set() {
             Box::pin(self.obey_pause(call)).await?;

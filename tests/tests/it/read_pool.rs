@@ -88,6 +88,35 @@ fn misses_overlap_and_replies_keep_their_order() {
 }
 
 #[test]
+fn on_a_fast_disk_each_read_of_a_pipeline_gets_its_own_reply() {
+    let mut server = Server::neokv(&[]).unwrap();
+    fill(&mut server.connect().unwrap());
+    let members = Vec::from_iter((0..10_000).map(|member| member.to_string())).join(" ");
+    assert_eq!(ask(&mut server.connect().unwrap(), &format!("RPUSH list {members}")), "10000");
+    server.terminate().unwrap();
+    server.restart().unwrap();
+    let mut lines = Vec::new();
+    let mut expected = Vec::new();
+    for at in 0..KEYS {
+        let (line, reply) = match at % 50 {
+            // It exceeds the budget of the pool, between reads that do not.
+            17 => ("LPOS list 9999".to_owned(), "9999".to_owned()),
+            31 => (format!("EXISTS s{at} none h{at}"), "2".to_owned()),
+            40 => (format!("APPEND s{} x", at + 1), "3904".to_owned()),
+            41 => (format!("STRLEN s{at}"), "3904".to_owned()),
+            _ if at % 2 == 0 => (format!("GET s{at}"), format!("{at:03}")),
+            _ => (format!("HGET h{at} n"), at.to_string()),
+        };
+        lines.push(line);
+        expected.push(reply);
+    }
+    let mut connection = server.connect().unwrap();
+    let count = send(&mut connection, lines);
+    assert_eq!(receive(&mut connection, count), expected);
+    assert_eq!(info(&mut connection, "stats", "keyspace_misses"), u64::from(KEYS / 50));
+}
+
+#[test]
 fn threads_that_start_each_other_have_the_same_priority() {
     let (disk, server, mut connection) = cold(PATIENT);
     let before = hang(&disk);

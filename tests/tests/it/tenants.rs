@@ -247,3 +247,18 @@ fn a_blocked_client_ends_with_its_token() {
     until("the wait ends", || cluster.says(0, "INFO clients", "blocked_clients:0"));
     assert_eq!(client.receive().map_or(NOAUTH.into(), |reply| show(&reply)), NOAUTH);
 }
+
+#[test]
+fn reads_that_wait_together_do_not_pass_the_quota_of_bytes() {
+    let cluster = Scenario::start(1, &PROXY);
+    cluster.put_limited_namespace(7, "shop", "blue", &["--bytes-per-second=100000"]).unwrap();
+    for store in 0..3 {
+        let mut client = log_in(&cluster, store, "blue");
+        let set = format!("SET big {}", "v".repeat(50_000));
+        until("the value is stored", || ask(&mut client, &set) == "OK");
+        client.send_lines(&["GET big"; 200]).unwrap();
+        let replies = Vec::from_iter((0..200).map(|_| show(&client.receive().unwrap())));
+        let refused = replies.iter().filter(|reply| reply.starts_with("-THROTTLED")).count();
+        assert!(refused > 150, "store {store} refused {refused}");
+    }
+}

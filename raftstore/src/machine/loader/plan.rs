@@ -139,6 +139,14 @@ impl<'a> Plan<'a> {
         }
     }
 
+    /// Adds a command that reads all its rows in this load.
+    pub fn add_load(&mut self, load: Load) {
+        self.commands += 1;
+        // A number that no hash is likely to equal keeps it apart from the other runs.
+        let number = self.commands as u64;
+        self.runs.push(Run { key: number, command: number, load });
+    }
+
     /// The loads that can begin at once. The others follow from them.
     pub fn into_loads(self, purpose: Purpose, charge: Option<Charge>) -> Vec<Load> {
         let Plan { engine, mut records, checks, runs, commands, .. } = self;
@@ -203,9 +211,13 @@ impl SecondStep {
 fn in_order(runs: impl IntoIterator<Item = Run>, charge: Option<&Charge>) -> Vec<Load> {
     let (mut seen, mut firsts) = (BTreeSet::new(), Vec::new());
     let mut others = BTreeMap::<u64, Vec<Load>>::new();
-    for Run { key, load, .. } in runs.into_iter().filter(|run| seen.insert(run.command)) {
+    for Run { key, mut load, .. } in runs.into_iter().filter(|run| seen.insert(run.command)) {
         match others.get_mut(&key) {
-            Some(others) => others.push(charged(load, charge.cloned(), Vec::new())),
+            Some(others) => {
+                // The first run on the key stands for them in the counts.
+                load.is_first = false;
+                others.push(charged(load, charge.cloned(), Vec::new()));
+            }
             None => {
                 firsts.push((key, load));
                 others.insert(key, Vec::new());
@@ -213,10 +225,7 @@ fn in_order(runs: impl IntoIterator<Item = Run>, charge: Option<&Charge>) -> Vec
         }
     }
     let chain = |(key, load): (u64, Load)| {
-        let is_first = load.is_first;
-        let mut load = charged(load, charge.cloned(), others.remove(&key).unwrap_or_default());
-        load.is_first = is_first;
-        load
+        charged(load, charge.cloned(), others.remove(&key).unwrap_or_default())
     };
     firsts.into_iter().map(chain).collect()
 }
@@ -224,7 +233,8 @@ fn in_order(runs: impl IntoIterator<Item = Run>, charge: Option<&Charge>) -> Vec
 /// A run that is followed by `next`. It is charged its processor time, and that of its loads.
 fn charged(load: Load, charge: Option<Charge>, mut next: Vec<Load>) -> Load {
     let used = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
-    Load::new(move |engine| {
+    let is_first = load.is_first;
+    let mut charged_load = Load::new(move |engine| {
         let meter = charge.filter(|_| !simulation::is_active()).map(|charge| (charge, used()));
         let mut loads = load.run(engine);
         if let Some((charge, before)) = meter {
@@ -234,5 +244,7 @@ fn charged(load: Load, charge: Option<Charge>, mut next: Vec<Load>) -> Load {
         }
         loads.append(&mut next);
         loads
-    })
+    });
+    charged_load.is_first = is_first;
+    charged_load
 }

@@ -73,6 +73,14 @@ pub(crate) fn charge_replies(link: &mut Link, session: &Session) {
     }
 }
 
+/// The same between reads that were admitted together. Fails if the next one must not be answered.
+#[inline]
+pub(crate) fn charge_and_check(link: &mut Link, session: &Session) -> Result<(), OverQuota> {
+    let Some(quota) = session.quota() else { return Ok(()) };
+    charge_replies(link, session);
+    quota.check_bytes(Instant::now())
+}
+
 /// Leaves the last reply out of the quota: it is a refusal, or its command is essential. A client
 /// that is over the quota and asks again would otherwise stay over it.
 pub(crate) fn spare_reply(link: &mut Link) {

@@ -7,14 +7,9 @@
 
 use std::time::Duration;
 
-use neokv_engine::read_pool::Purpose;
-
 use super::reads::{Reader, Routed, RoutedRead};
 use super::state::Permission;
-use crate::access::acl::User;
 use crate::command::CommandResult;
-use crate::server::connection::link::CloseReason;
-use crate::server::leader::loads;
 use crate::server::leader::region_read::{Ran, RegionRead};
 use crate::server::request::Request;
 use crate::server::responder::count_slot;
@@ -34,7 +29,7 @@ pub(crate) enum Attempt {
     /// It has exceeded its budget.
     TooLarge,
     /// A row is not in memory.
-    Missed,
+    Missed(RoutedRead),
 }
 
 /// Routes a read, and runs it if that needs no waiting.
@@ -74,46 +69,14 @@ pub(crate) fn read_immediately(reader: Reader<'_>) -> Attempt {
     state.rows += rows;
     let Some(outcome) = outcome else {
         // The next attempt comes after a wait.
-        (permission.next_command, permission.read.slot) = (0, place.slot);
-        return if needs_disk { Attempt::Missed } else { Attempt::TooLarge };
+        permission.next_command = 0;
+        return if needs_disk {
+            Attempt::Missed(RoutedRead::new(&place))
+        } else {
+            Attempt::TooLarge
+        };
     };
     permission.next_command = link.commands + 1;
     count_slot(link, call, place.slot, Use::Read);
     Attempt::Ran(outcome)
-}
-
-/// Finishes a read that has missed. The commands that follow it in the input are loaded too, as
-/// far as `user` may run them.
-pub(crate) async fn read_after_load(
-    reader: Reader<'_>,
-    user: Option<&User>,
-) -> Result<Attempt, CloseReason> {
-    let Some(Permission { read, .. }) = &reader.state.permission else {
-        return Ok(Attempt::Missed);
-    };
-    let (Request { context, call, args, .. }, link) = (&reader.request, &*reader.link);
-    let (until, mut last) = (reader.loaded.until, link.commands);
-    let loading = reader.loaded.read(context, (read, call.command, args), Purpose::Miss, |add| {
-        last = link.commands;
-        if last >= until {
-            // A tenant chooses both the patterns and the keys, so matching may take long.
-            let _meter = user.and_then(|_| context.services.tenants().meter(read.namespace));
-            loads::look_ahead(link, |command, args| {
-                last += 1;
-                if user.is_none_or(|user| user.permissions.check(command, args).is_ok()) {
-                    add(command, args);
-                }
-            });
-        }
-    });
-    let loaded = link.while_open(loading).await?;
-    reader.loaded.until = until.max(last + 1);
-    Ok(match loaded {
-        Ok(Some(outcome)) => {
-            count_slot(reader.link, *call, read.slot, Use::Read);
-            Attempt::Ran(outcome)
-        }
-        Ok(None) => read_immediately(reader),
-        Err(error) => Attempt::Routed(Err(NoRoute::Refused(error.reply()))),
-    })
 }

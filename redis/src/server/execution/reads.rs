@@ -35,7 +35,7 @@ use tokio::time::Instant;
 use super::scan_cursors::confine;
 use super::state::ReadState;
 use crate::command::declare::{Merge, ReadHandler, ReadMode, Role};
-use crate::command::{Args, Command, CommandResult};
+use crate::command::{Args, CommandResult};
 use crate::error::CommandError;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::LogCommand;
@@ -155,16 +155,11 @@ impl Reader<'_> {
     async fn read_one(&mut self, part: RoutedRead) -> Result<Outcome, Failed> {
         let asking = ask(&self.request, &self.routes.wait, part, self.request.seed);
         let part = self.wait_for_permission(asking).await??;
-        self.run_permitted(part, Vec::new).await
+        self.run_permitted(part).await
     }
 
-    /// Reads a Region that has permitted it, or hands on the reply of the node that has. If it
-    /// misses, `following` names the reads that are loaded with it.
-    pub(crate) async fn run_permitted<'f>(
-        &mut self,
-        part: Part,
-        following: impl FnOnce() -> Vec<(&'static Command, &'f Args)>,
-    ) -> Result<Outcome, Failed> {
+    /// Reads a Region that has permitted it, or hands on the reply of the node that has.
+    pub(crate) async fn run_permitted(&mut self, part: Part) -> Result<Outcome, Failed> {
         let (context, handler) = (self.request.context, self.handler);
         let mut read = match part {
             Part::Permitted(read) => read,
@@ -182,7 +177,7 @@ impl Reader<'_> {
             lock_deadline: &mut self.routes.wait.lock_deadline,
             rows: &mut self.state.rows,
         };
-        let tried = self.link.while_open(local.run(&mut read, following)).await?;
+        let tried = self.link.while_open(local.run(&mut read, Vec::new)).await?;
         let _turn = match tried.map_err(|error| no_read(&self.request, read.slot, &error))? {
             Tried::Ran(result) => return Ok(Outcome::Reply(result)),
             Tried::Refused(error) => return Ok(Outcome::Rejected(error.reply())),

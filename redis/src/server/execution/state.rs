@@ -22,7 +22,7 @@ const ROWS_PER_TURN: u32 = 4096;
 pub(crate) struct ReadState {
     pub(super) permission: Option<Permission>,
     /// Rows read since the connection last yielded its thread.
-    pub(super) rows: u32,
+    pub(crate) rows: u32,
 }
 
 /// A permission that [`immediate`](super::immediate) reads share.
@@ -36,9 +36,14 @@ pub(super) struct Permission {
 }
 
 impl ReadState {
-    /// Yields the thread if the connection has read its share of rows.
+    /// Whether the connection has read its share of rows.
+    pub(crate) fn has_had_turn(&self) -> bool {
+        self.rows >= ROWS_PER_TURN
+    }
+
+    /// Yields the thread if it has.
     pub(crate) async fn take_turns(&mut self) {
-        if self.rows >= ROWS_PER_TURN {
+        if self.has_had_turn() {
             self.rows = 0;
             tokio::task::yield_now().await;
         }

@@ -3,27 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use neokv_commands::machine::loads::{AHEAD, NOW, add_call, add_read, add_request};
 use neokv_engine::read_pool::Purpose;
 use neokv_raftstore::loader::{Charge, LoadRequest, Plan};
-use neokv_resp::Parser;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::region_read::RegionRead;
 use crate::access::tenants::ReadTurn;
-use crate::command::{Args, Command, CommandResult, Handler, table};
+use crate::command::{Args, Command, CommandResult, Handler};
 use crate::error::CommandError;
 use crate::machine::LogCommand;
 use crate::server::Context;
-use crate::server::connection::link::Link;
 
 /// Maximum commands of a pipeline that are loaded with one that has missed.
 pub(crate) const LOOK_AHEAD: usize = 128;
-
-/// Bytes of input that are searched for them.
-const LOOK_AHEAD_BYTES: usize = 4 << 10;
 
 const TOO_SLOW: &str =
     "BUSY the disk is saturated or does not answer; the command was not executed, retry later";
@@ -31,8 +25,6 @@ const TOO_SLOW: &str =
 /// The waits of one batch of commands.
 #[derive(Default)]
 pub(crate) struct Loaded {
-    /// The commands below this number were loaded ahead.
-    pub(crate) until: u64,
     /// How long each may take, if not as long as for a client of this store.
     timeout: Option<Duration>,
     /// After a wait for busy cores that took all its time, commands run without loads.
@@ -50,14 +42,14 @@ impl Loaded {
         Loaded { timeout: Some(context.settings.config.write_timeout / 2), ..Loaded::default() }
     }
 
-    /// Loads a read, and the commands that `ahead` shows. Returns the read's outcome if it has
+    /// Loads a read, and those that are `following` it. Returns the read's outcome if it has
     /// finished on the pool. Otherwise the caller runs it.
     pub(crate) async fn read(
         &mut self,
         context: &Arc<Context>,
         (read, command, args): (&RegionRead, &'static Command, &Args),
         purpose: Purpose,
-        mut ahead: impl FnMut(&mut dyn FnMut(&'static Command, &Args)),
+        following: &[(&'static Command, &Args)],
     ) -> Result<Option<CommandResult>, CommandError> {
         let (namespace, mut finished) = (read.namespace, None);
         let add = |plan: &mut Plan<'_>| {
@@ -73,7 +65,9 @@ impl Loaded {
             } else {
                 add_call(plan, (namespace, command, args), NOW);
             }
-            ahead(&mut |command, args| add_call(plan, (namespace, command, args), AHEAD));
+            for (command, args) in following {
+                add_call(plan, (namespace, command, args), AHEAD);
+            }
         };
         let waited = self.wait(context, (namespace, purpose), add).await;
         // It may have finished although a command after it waits for the disk in vain.
@@ -160,23 +154,6 @@ fn refusal(context: &Context) -> CommandError {
 
 pub(super) fn too_slow() -> CommandError {
     CommandError::custom(TOO_SLOW)
-}
-
-/// Shows the data commands that follow in the input, up to one that may change their namespace.
-pub(crate) fn look_ahead(link: &Link, mut show: impl FnMut(&'static Command, &Args)) {
-    let input = &link.input;
-    let mut copy = BytesMut::from(input.get(..LOOK_AHEAD_BYTES).unwrap_or(input));
-    let (mut parser, mut args) = (Parser::new(link.context.limits.parser), Vec::new());
-    let mut left = LOOK_AHEAD;
-    while left > 0
-        && parser.parse(&mut copy, &mut args) == Ok(true)
-        && let Ok((_, command)) = table::find(&args)
-        && matches!(command.handler, Handler::Read(..) | Handler::Write(_))
-        && command.check_arity(&args).is_ok()
-    {
-        show(command, &args);
-        left -= 1;
-    }
 }
 
 /// Waits for a place on the blocking pool, unless the disk has stalled.

@@ -9,6 +9,7 @@
 //! | module | what a [`Leader`] does |
 //! | --- | --- |
 //! | [`read`], [`region_read`] | permits reads and runs them: in memory, after a load, on a thread |
+//! | [`in_order`] | runs the reads of a pipeline on the read pool |
 //! | [`snapshot`] | runs transactions and scripts that only read |
 //! | [`checks`], [`proposal`] | checks writes, and proposes them |
 //! | [`wait`] | lets a blocking command wait |
@@ -24,6 +25,7 @@
 mod calls;
 pub(crate) mod checks;
 pub(crate) mod eviction;
+pub(crate) mod in_order;
 pub(crate) mod indexing;
 pub(crate) mod loads;
 pub(crate) mod proposal;

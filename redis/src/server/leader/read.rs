@@ -221,9 +221,7 @@ impl<'c> LocalRead<'_, 'c> {
         following: &[(&'static Command, &Args)],
     ) -> Option<Tried<'c>> {
         let call = (read, self.command, self.args);
-        let loading = self.loaded.read(self.context, call, purpose, |add| {
-            following.iter().for_each(|(command, args)| add(command, args));
-        });
+        let loading = self.loaded.read(self.context, call, purpose, following);
         loading.await.map_or_else(|error| Some(Tried::Refused(error)), |it| it.map(Tried::Ran))
     }
 }

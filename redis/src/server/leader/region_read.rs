@@ -18,10 +18,12 @@ use crate::command::declare::{ReadHandler, ReadMode};
 use crate::command::{Args, Command, CommandResult, table};
 use crate::error::CommandError;
 use crate::keyspace::cursor_table::CursorTable;
+use crate::keyspace::reply_limit::reply_bytes;
 use crate::keyspace::{Latest, Lookups, View, ViewSource};
 use crate::machine::RedisMachine;
 use crate::server::Context;
 use crate::server::remote::Origin;
+use crate::server::routing::destination::{Destination, Replica};
 use crate::server::spanning::waits::{self, LOCKED, Waited};
 use crate::state::host::Host;
 
@@ -63,6 +65,13 @@ pub(crate) struct Finished {
     expired_by_ms: u64,
 }
 
+impl Finished {
+    /// About how much memory its reply takes.
+    pub(crate) fn reply_bytes(&self) -> u64 {
+        self.outcome.as_ref().map_or(0, reply_bytes)
+    }
+}
+
 impl RegionRead {
     /// Asks the Region for permission, for any number of reads.
     pub async fn permitted(
@@ -84,6 +93,16 @@ impl RegionRead {
     pub fn permitted_now(region: &Arc<Region<RedisMachine>>, epoch: Epoch) -> Option<RegionRead> {
         let point = region.read_now(epoch).ok()?;
         Some(RegionRead { region: Arc::clone(region), point, slot: 0, namespace: 0, seed: 0 })
+    }
+
+    /// The same for a Region that may have other voters, or be led elsewhere.
+    pub(crate) fn permitted_alone(destination: &Destination) -> Option<RegionRead> {
+        match &destination.replica {
+            Replica::Here(region) if !destination.has_to_wait() => {
+                RegionRead::permitted_now(region, destination.descriptor.epoch)
+            }
+            _ => None,
+        }
     }
 
     /// A read by an earlier permission, in this stored namespace.

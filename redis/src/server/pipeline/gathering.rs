@@ -100,6 +100,7 @@ impl Pipeline {
     pub(super) async fn run_gathered(&mut self) -> Result<(), CloseReason> {
         let mut gathered = self.writes.take();
         gathered.takes_joined = self.may_join();
+        self.is_writing = true;
         loop {
             let (mut writer, _) = self.exchange.writer();
             writes::write_all(&mut writer, &mut gathered).await?;
@@ -108,6 +109,7 @@ impl Pipeline {
             }
             Box::pin(self.run_left_behind(gathered.take_leading())).await?;
         }
+        self.is_writing = false;
         self.writes.reuse(gathered);
         Ok(())
     }

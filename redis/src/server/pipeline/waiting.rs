@@ -1,5 +1,5 @@
-//! Reads of one pipeline that wait together: for the majority of their Region, or for the node that
-//! leads it.
+//! Reads of one pipeline that wait together: for the majority of their Region, for the node that
+//! leads it, or for their rows ([`segment`]).
 //!
 //! ```text
 //! received   GET a   GET b   GET c   GET d
@@ -25,21 +25,22 @@ use futures_util::future::join_all;
 use neokv_resp::Reply;
 use tokio::time::Instant;
 
+use super::segment;
+use super::waiting_read::{Stage, WaitingRead};
 use crate::command::Args;
-use crate::command::declare::keys::keys;
-use crate::command::declare::{ReadHandler, ReadMode};
+use crate::command::declare::ReadMode;
 use crate::evaluate::groups::Requests;
-use crate::evaluate::joined::is_short_read;
 use crate::machine::LogCommand;
 use crate::server::admission::dispatch::Call;
+use crate::server::admission::quota;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::driver::{Failed, RouteWait};
 use crate::server::exchange::Exchange;
-use crate::server::execution::order::{self, Footprint, RoundLimit, Stretch};
+use crate::server::execution::order::{self, RoundLimit, Stretch};
 use crate::server::execution::reads::RoutedRead;
 use crate::server::leader::Leader;
-use crate::server::leader::loads::LOOK_AHEAD;
 use crate::server::leader::read::{Granted, Part, Reads};
+use crate::server::leader::region_read::RegionRead;
 use crate::server::remote::Origin;
 use crate::server::responder::{Outcome, count_slot};
 use crate::server::spanning::coordinator;
@@ -59,13 +60,8 @@ pub struct WaitingReads {
     reads: VecDeque<WaitingRead>,
     /// Of their words.
     bytes: usize,
-}
-
-struct WaitingRead {
-    call: Call,
-    how: (ReadHandler, ReadMode),
-    args: Vec<Bytes>,
-    part: RoutedRead,
+    /// Whether one of them needs an answer of another store.
+    needs_other_store: bool,
 }
 
 /// What Regions have answered, by their ids. After `None`, the first read has to begin anew.
@@ -77,16 +73,18 @@ impl WaitingReads {
         self.reads.is_empty()
     }
 
+    /// Whether there are reads, and all can be answered without another store.
+    #[inline]
+    pub(super) fn is_ready(&self) -> bool {
+        !self.is_empty() && !self.needs_other_store
+    }
+
     /// Lets a read wait until it is its turn.
-    pub(crate) fn push(
-        &mut self,
-        call: Call,
-        how: (ReadHandler, ReadMode),
-        args: Vec<Bytes>,
-        part: RoutedRead,
-    ) {
-        self.bytes += args.iter().map(Bytes::len).sum::<usize>();
-        self.reads.push_back(WaitingRead { call, how, args, part });
+    #[inline]
+    pub(super) fn push(&mut self, read: WaitingRead) {
+        self.bytes += read.args.iter().map(Bytes::len).sum::<usize>();
+        self.needs_other_store |= read.part.destination.has_to_wait();
+        self.reads.push_back(read);
     }
 
     /// Takes all out if each may join writes, and otherwise none.
@@ -102,94 +100,120 @@ impl WaitingReads {
     }
 }
 
-impl WaitingRead {
-    fn region(&self) -> u64 {
-        self.part.destination.descriptor.id
-    }
-
-    fn is_short(&self) -> bool {
-        is_short_read(self.call.command, &self.args)
-    }
-
-    fn footprint(&self) -> Footprint {
-        Footprint {
-            region: Some(self.region()),
-            may_span: false,
-            keys: keys(self.call.command.keys, &self.args).count(),
-            bytes: self.args.iter().map(Bytes::len).sum(),
-        }
-    }
-}
-
-/// Whether a read that goes there may wait together with others.
-pub(crate) fn may_wait(session: &Session, mode: ReadMode, part: &RoutedRead) -> bool {
+/// Whether a read may wait together with others.
+#[inline]
+pub(crate) fn may_wait(session: &Session, mode: ReadMode) -> bool {
     // ASKING and CLIENT REPLY are about one command, which is answered at once.
-    part.destination.has_to_wait()
-        && mode != ReadMode::Blocking
-        && !session.asking
-        && session.replies == ReplyMode::On
+    mode != ReadMode::Blocking && !session.asking && session.replies == ReplyMode::On
 }
 
-/// Answers reads that have waited. The words in `args` stay.
+/// Answers reads that have waited. The words in `args` stay. `has_open_writes`: commands after them
+/// have resolved their database already.
 pub(crate) async fn answer_in_turn(
     exchange: &mut Exchange,
     waiting: WaitingReads,
+    has_open_writes: bool,
 ) -> Result<(), CloseReason> {
     let next_args = std::mem::take(&mut exchange.args);
+    let allows_swap = waiting.is_ready() && !has_open_writes;
     let WaitingReads { mut reads, .. } = waiting;
     let mut granted = Answers::new();
-    // How many reads at the end of the queue have not been loaded ahead.
-    let mut unloaded = reads.len();
     // `None` while the reads form no groups.
     let mut group_limit = exchange.context.services.may_span().then(RoundLimit::default);
-    while let Some(region) = reads.front().map(WaitingRead::region) {
-        if order::is_total(&exchange.context) && !granted.contains_key(&region) {
-            // An earlier permission could show less than a read of another Region has seen since.
-            granted.clear();
-            if answer_as_group(exchange, &mut reads, &mut group_limit).await? {
+    while let Some(first) = reads.front() {
+        let region = first.region();
+        let is_alone = first.stage == Stage::Alone;
+        let unanswered = reads.len();
+        if !granted.contains_key(&region) {
+            let is_total = order::is_total(&exchange.context);
+            if is_total {
+                // An earlier permission could show less than a read of another Region has seen.
+                granted.clear();
+            }
+            if let Some(mut permitted) = RegionRead::permitted_alone(&first.part.destination) {
+                permitted.namespace = exchange.context.keyspace(&exchange.session);
+                granted.insert(region, Some(Granted::Permission(permitted)));
+            } else if is_total
+                && Box::pin(answer_as_group(exchange, &mut reads, &mut group_limit)).await?
+            {
                 continue;
+            } else if exchange.routes.wait.unready(region).is_none() {
+                // Otherwise the batch has waited long enough, and each read is refused at once.
+                let Exchange { link, session, routes, .. } = exchange;
+                ask_regions(link, session, &mut routes.wait, &reads, &mut granted).await?;
             }
         }
-        let Exchange { link, session, routes, .. } = exchange;
-        // One that the batch has waited for long enough refuses each read at once.
-        if !granted.contains_key(&region) && routes.wait.unready(region).is_none() {
-            ask_regions(link, session, &mut routes.wait, &reads, &mut granted).await?;
-        }
-        let Some(WaitingRead { call, how, args, part }) = reads.pop_front() else { break };
-        exchange.args = args;
-        count_slot(&mut exchange.link, call, part.slot, Use::Read);
-        let mut reader = exchange.reader(call, how);
-        let next = next_part(&mut granted, &part, reader.request.seed);
-        let following = || {
-            let count = if reads.len() < unloaded { LOOK_AHEAD } else { 0 };
-            unloaded = unloaded.min(reads.len().saturating_sub(count));
-            let is_permitted = |read: &&WaitingRead| {
-                matches!(granted.get(&read.region()), Some(Some(Granted::Permission(_))))
-            };
-            let permitted = reads.iter().take(count).filter(is_permitted);
-            permitted.map(|it| (it.call.command, &it.args[..])).collect()
-        };
-        let attempt = match next {
-            Some(part) => reader.run_permitted(part, following).await,
-            None => Err(Failed::Again),
-        };
-        let outcome = match attempt {
-            Ok(outcome) => outcome,
-            Err(Failed::Close(reason)) => return Err(reason),
-            Err(Failed::Again | Failed::NoRoute(_)) => {
-                // It gets a later permission. By the old one, a key that it finds expired could be
-                // alive for the reads after it.
-                granted.remove(&region);
-                // It is looked up again, whatever the reason.
-                reader.routes.router.forget();
-                reader.run(None).await?
+        match granted.get_mut(&region) {
+            Some(Some(Granted::Permission(permitted))) if !is_alone => {
+                segment::advance(exchange, permitted, &mut reads).await?;
             }
-        };
-        exchange.finish(call, outcome);
+            _ => {
+                let read = reads.pop_front().ok_or(CloseReason::Panicked)?;
+                answer_alone(exchange, read, &mut granted).await?;
+            }
+        }
+        if reads.len() < unanswered {
+            refuse_if_over_quota(exchange, &mut reads);
+        }
         exchange.reads.take_turns().await;
+        if allows_swap && !exchange.link.has_room() {
+            Box::pin(wait_for_client(exchange)).await?;
+            // A permission is for one stored namespace, and a SWAPDB may have changed it.
+            granted.clear();
+        }
         admission::relieve(&mut exchange.link, &exchange.session).await?;
     }
     exchange.args = next_args;
+    Ok(())
+}
+
+/// Refuses the remaining reads if the replies so far have used up their namespace's quota.
+#[inline]
+fn refuse_if_over_quota(exchange: &mut Exchange, reads: &mut VecDeque<WaitingRead>) {
+    let Err(over) = quota::charge_and_check(&mut exchange.link, &exchange.session) else { return };
+    for read in reads.drain(..) {
+        exchange.args = read.args;
+        exchange.finish(read.call, Outcome::Rejected(Reply::error(over.to_string())));
+    }
+    quota::spare_reply(&mut exchange.link);
+}
+
+/// Waits until the client has taken enough replies, and lets a SWAPDB run meanwhile.
+async fn wait_for_client(exchange: &mut Exchange) -> Result<(), CloseReason> {
+    exchange.link.client.end_work();
+    admission::relieve(&mut exchange.link, &exchange.session).await?;
+    exchange.link.begin_work().await;
+    Ok(())
+}
+
+/// Answers one read by what its Region has granted, or else has it begin anew.
+async fn answer_alone(
+    exchange: &mut Exchange,
+    read: WaitingRead,
+    granted: &mut Answers,
+) -> Result<(), CloseReason> {
+    let WaitingRead { call, how, args, part, .. } = read;
+    exchange.args = args;
+    count_slot(&mut exchange.link, call, part.slot, Use::Read);
+    let mut reader = exchange.reader(call, how);
+    let attempt = match next_part(granted, &part, reader.request.seed) {
+        Some(Part::Replied(reply)) => Ok(Outcome::Reply(Ok(reply))),
+        Some(permitted) => Box::pin(reader.run_permitted(permitted)).await,
+        None => Err(Failed::Again),
+    };
+    let outcome = match attempt {
+        Ok(outcome) => outcome,
+        Err(Failed::Close(reason)) => return Err(reason),
+        Err(Failed::Again | Failed::NoRoute(_)) => {
+            // It gets a later permission. By the old one, a key that it finds expired could be
+            // alive for the reads after it.
+            granted.remove(&part.destination.descriptor.id);
+            // It is looked up again, whatever the reason.
+            reader.routes.router.forget();
+            Box::pin(reader.run(None)).await?
+        }
+    };
+    exchange.finish(call, outcome);
     Ok(())
 }
 
