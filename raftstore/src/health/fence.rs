@@ -31,7 +31,7 @@
 //! then would turn the loss of one machine into an outage.
 //!
 //! A store without meta servers has a fence of its own, and exchanges the same facts in a
-//! `greeting`.
+//! `greeting` and in the `marks` of its messages.
 
 mod greeting;
 mod neighbours;

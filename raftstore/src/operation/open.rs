@@ -41,6 +41,7 @@ use crate::state::records::{self, Recorded};
 use crate::store::{Inner, Store, disk_work, janitor};
 use crate::transport::Transport;
 use crate::transport::greeter::Greeter;
+use crate::transport::marks::Marking;
 
 /// Regions that are started at the same time.
 const STARTING: usize = 32;
@@ -68,8 +69,13 @@ impl<M: StateMachine> Store<M> {
                 engine: engine.clone(),
                 transport: Arc::clone(&transport),
                 awaiting: Notify::new(),
+                without_marks: Default::default(),
             })
         });
+        let transport = match &greeter {
+            Some(greeter) => Arc::new(Marking::new(greeter)),
+            None => transport,
+        };
         let inner = Inner::new(engine, machine, config, transport, Dispatch::of)?;
         let store = Store(inner);
         if let Err(error) = store.recover().await {

@@ -23,7 +23,7 @@ use crate::machine::StateMachine;
 use crate::store::Inner;
 use crate::transport::greeter::Greeter;
 
-/// The pause between greetings, and so how old a witness's mark may be.
+/// The pause between greetings, by which a stale store learns that it is.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause while a store is awaited.

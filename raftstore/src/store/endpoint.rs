@@ -58,6 +58,7 @@ use crate::state::records;
 use crate::state::types::{SnapshotMeta, TypeConfig, Vote, log_id_in, membership_in};
 use crate::transport::comparison::Consistency;
 use crate::transport::confirmation::{self, Verdict};
+use crate::transport::marks::Asker;
 use crate::transport::wire::{AppendAnswer, VoteAnswer, VoteQuestion, Writer};
 use crate::transport::{Endpoint, Message, MessageKind, TransportError, greeter, probe, wire};
 
@@ -71,7 +72,47 @@ const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(20);
 const UNCHECKED: &str = "the store's data directory has not passed the staleness check yet";
 
 impl<M: StateMachine> Endpoint for Inner<M> {
-    fn receive(&self, message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+    fn receive(&self, mut message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        let asker = Asker::take(&mut message);
+        let answering = self.answer(message);
+        match asker.zip(self.greeter.get()) {
+            Some((asker, greeter)) => asker.answer(Arc::clone(&greeter.fence), answering),
+            None => answering,
+        }
+    }
+
+    fn compare(&self, region: u64) -> BoxFuture<'static, Result<Consistency, TransportError>> {
+        let store = self.config.store_id;
+        let region = self.directory.get(region).ok_or_else(|| TransportError::Refused {
+            store,
+            why: format!("Region {region} is not on this store"),
+        });
+        let compared = self.handle.spawn(async move {
+            region?.check_consistency().await.map_err(|error| refused(store, &error))
+        });
+        Box::pin(async move { compared.await.unwrap_or_else(|error| Err(refused(store, &error))) })
+    }
+
+    fn rewind_clock(&self, region: u64) -> BoxFuture<'static, Result<u64, TransportError>> {
+        let (store, found) = (self.config.store_id, self.directory.get(region));
+        let rewound = self.handle.spawn(async move {
+            found.ok_or(StoreError::UnknownRegion { region })?.rewind_clock().await
+        });
+        Box::pin(async move {
+            let rewound = rewound.await.map_err(|error| refused(store, &error))?;
+            let by = rewound.map_err(|error| refused(store, &error))?;
+            Ok(u64::try_from(by.as_millis()).unwrap_or(u64::MAX))
+        })
+    }
+
+    fn connected(&self, from: u64) -> Box<dyn Any + Send + Sync> {
+        Box::new(self.callers.connected(from))
+    }
+}
+
+impl<M: StateMachine> Inner<M> {
+    /// Answers a message whose body is plain.
+    fn answer(&self, message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let store = self.config.store_id;
         if message.kind == MessageKind::Probe {
             return self.answer_probe(message.body);
@@ -131,36 +172,6 @@ impl<M: StateMachine> Endpoint for Inner<M> {
         Box::pin(async move { handled.await.unwrap_or_else(|error| Err(refused(store, &error))) })
     }
 
-    fn compare(&self, region: u64) -> BoxFuture<'static, Result<Consistency, TransportError>> {
-        let store = self.config.store_id;
-        let region = self.directory.get(region).ok_or_else(|| TransportError::Refused {
-            store,
-            why: format!("Region {region} is not on this store"),
-        });
-        let compared = self.handle.spawn(async move {
-            region?.check_consistency().await.map_err(|error| refused(store, &error))
-        });
-        Box::pin(async move { compared.await.unwrap_or_else(|error| Err(refused(store, &error))) })
-    }
-
-    fn rewind_clock(&self, region: u64) -> BoxFuture<'static, Result<u64, TransportError>> {
-        let (store, found) = (self.config.store_id, self.directory.get(region));
-        let rewound = self.handle.spawn(async move {
-            found.ok_or(StoreError::UnknownRegion { region })?.rewind_clock().await
-        });
-        Box::pin(async move {
-            let rewound = rewound.await.map_err(|error| refused(store, &error))?;
-            let by = rewound.map_err(|error| refused(store, &error))?;
-            Ok(u64::try_from(by.as_millis()).unwrap_or(u64::MAX))
-        })
-    }
-
-    fn connected(&self, from: u64) -> Box<dyn Any + Send + Sync> {
-        Box::new(self.callers.connected(from))
-    }
-}
-
-impl<M: StateMachine> Inner<M> {
     /// Whether a replica is empty, and no other store has greeted this one. Such a replica knows no
     /// voters to await, and may stand in for a lost one under the same peer id.
     fn is_unchecked(&self, region: u64) -> bool {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::future::join_all;
 use neokv_engine::Engine;
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::Notify;
 
@@ -38,6 +39,8 @@ pub(crate) struct Greeter {
     pub(crate) transport: Arc<dyn Transport>,
     /// Told when the fence begins to await a store.
     pub(crate) awaiting: Notify,
+    /// The stores that have answered their last probe without a greeting.
+    pub(crate) without_marks: Mutex<BTreeSet<u64>>,
 }
 
 /// The asking store and its greeting, if a probe has one.
@@ -48,6 +51,11 @@ pub(crate) fn greeting_in(probe: Bytes) -> Option<(u64, Greeting)> {
 }
 
 impl Greeter {
+    /// Whether a store is sent [marks](super::marks). One of release 0.1.7 could not decode them.
+    pub(crate) fn keeps_marks(&self, store: u64) -> bool {
+        !self.without_marks.lock().contains(&store)
+    }
+
     /// Greets these stores at the same time. One that does not answer is not an error.
     pub(crate) async fn greet_all(&self, stores: &BTreeSet<u64>) {
         join_all(stores.iter().map(|store| self.greet(*store, self.fence.greeting(*store)))).await;
@@ -80,11 +88,15 @@ impl Greeter {
         unreachable.into_iter().flatten().collect()
     }
 
-    /// Greets a store. Its answer vouches for this one, or finds it stale.
-    async fn greet(&self, store: u64, greeting: Greeting) {
+    /// Greets a store. Its answer vouches for this one, or finds it stale. Returns whether it has
+    /// answered.
+    pub(super) async fn greet(&self, store: u64, greeting: Greeting) -> bool {
         let answer = match self.ask(store, &greeting).await {
             Ok(answer) => answer,
-            Err(error) => return tracing::debug!(store, %error, "failed to greet a store"),
+            Err(error) => {
+                tracing::debug!(store, %error, "failed to greet a store");
+                return false;
+            }
         };
         let was_awaited = self.fence.awaits(store);
         self.fence.check_own(self.store, store, &answer);
@@ -97,6 +109,7 @@ impl Greeter {
         } else if was_awaited {
             let _failed = self.write(Fence::save).await;
         }
+        true
     }
 
     async fn ask(&self, store: u64, greeting: &Greeting) -> Result<Greeting, TransportError> {
@@ -109,7 +122,13 @@ impl Greeter {
         })?;
         let mut from = Reader::new(answer?)?;
         read_answer(&mut from)?;
-        Greeting::decode(from.bytes()?).map_err(|error| TransportError::Garbled(error.to_string()))
+        let greeting = from.bytes();
+        if greeting.is_ok() {
+            self.without_marks.lock().remove(&store);
+        } else {
+            self.without_marks.lock().insert(store);
+        }
+        Greeting::decode(greeting?).map_err(|error| TransportError::Garbled(error.to_string()))
     }
 
     /// Checks the greeting of a store, and appends this store's to the answer to its probe.
@@ -122,6 +141,7 @@ impl Greeter {
         to_probe: Bytes,
     ) -> Result<Bytes, TransportError> {
         let refused = |why: String| TransportError::Refused { store: self.store, why };
+        self.without_marks.lock().remove(&store);
         self.fence.check_own(self.store, store, &greeting);
         if let Some(why) = self.fence.stale() {
             return Err(refused(why));

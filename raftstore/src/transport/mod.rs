@@ -31,6 +31,7 @@ pub(crate) mod greeter;
 pub mod grpc;
 pub(crate) mod link;
 pub mod local;
+pub(crate) mod marks;
 pub(crate) mod probe;
 pub(crate) mod reshape;
 pub mod stepped;
@@ -146,12 +147,14 @@ impl Message {
 /// What it asks for, in one line.
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Message { region, from, to, kind, body, .. } = self;
+        let Message { region, from, to, kind, .. } = self;
         match kind {
             MessageKind::Confirm => write!(f, "store {from} -> {to}: {}", kind.name())?,
             _ => write!(f, "Region {region}: {from} -> {to}: {}", kind.name())?,
         }
-        match wire::describe(*kind, body) {
+        let mut plain = self.clone();
+        marks::Asker::take(&mut plain);
+        match wire::describe(*kind, &plain.body) {
             Some(text) => write!(f, " {text}"),
             None => Ok(()),
         }

@@ -1,13 +1,20 @@
 //! With the default settings, a store that has lost or rolled back its directory never votes.
 
+use std::any::Any;
 use std::collections::BTreeSet;
+use std::future::ready;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use neokv_encoding::lineage;
 use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_engine::Engine;
+use neokv_raftstore::fence::Fence;
 use neokv_raftstore::transport::local::LocalTransport;
-use neokv_raftstore::{Config, Store, StoreError, Trouble};
+use neokv_raftstore::transport::{Endpoint, Message, TransportError};
+use neokv_raftstore::{Config, Consistency, Store, StoreError, Trouble};
 use tempfile::{TempDir, tempdir};
 
 use crate::node::{Node, engine_options, region_on};
@@ -151,16 +158,85 @@ async fn a_moved_directory_serves_and_the_one_that_it_has_left_behind_is_stale()
     let third = start(&network, id, moved).await;
     assert_eq!(first.add(0, 1).await, 2);
     assert_same(&first, &third).await;
-    let fence = third.store.config().fence.clone().unwrap();
-    let witness = first.store.config().fence.clone().unwrap();
-    let now = fence.mark();
-    let marks = || witness.witnessed().into_iter().filter_map(|it| it.mark);
-    let covers = || marks().any(|it| it.is_same_run(&now) && it.sequence >= now.sequence);
-    until("a greeting", covers).await;
     third.close().await;
 
     let third = start(&network, id, left_behind).await;
     until_stale(&third).await;
+    for node in [first, second, third] {
+        node.close().await;
+    }
+}
+
+/// Stops a store, and gives its directory the rows of a copy. Its lineage file stays, so that it
+/// does not look like a copy.
+async fn close_and_roll_back(node: Node, to: &Path) -> TempDir {
+    let (dir, _) = close_and_copy(node).await;
+    let is_lineage = |path: &Path| path.to_string_lossy().contains(lineage::FILE_NAME);
+    for folder in [&dir.path().join("db"), to] {
+        for file in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+            if file.is_file() && is_lineage(&file) == (folder == to) {
+                std::fs::remove_file(file).unwrap();
+            }
+        }
+    }
+    copy_files(to, &dir.path().join("db"));
+    dir
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disk_that_is_rolled_back_by_one_write_is_stale() {
+    let network = LocalTransport::new();
+    let [first, lagging, third] = three(&network).await;
+    let id = third.store.id();
+    lagging.close().await;
+    let before = tempdir().unwrap();
+    copy_files(third.engine.dir(), before.path());
+    assert_eq!(first.add(0, 1).await, 2);
+    network.isolate(id);
+
+    let third = start(&network, id, close_and_roll_back(third, before.path()).await).await;
+    assert_ne!(third.region().trouble(), Some(Trouble::Fenced), "it looks like a restart");
+    network.heal_all();
+    until_stale(&third).await;
+    first.close().await;
+    third.close().await;
+}
+
+/// A store of release 0.1.7: it greets nobody, and decodes only plain bodies.
+struct WithoutMarks(Arc<dyn Endpoint>);
+
+impl Endpoint for WithoutMarks {
+    fn receive(&self, message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        match message.body.first() {
+            Some(1) => self.0.receive(message),
+            other => Box::pin(ready(Err(TransportError::Garbled(format!("version {other:?}"))))),
+        }
+    }
+
+    fn compare(&self, region: u64) -> BoxFuture<'static, Result<Consistency, TransportError>> {
+        self.0.compare(region)
+    }
+
+    fn connected(&self, from: u64) -> Box<dyn Any + Send + Sync> {
+        self.0.connected(from)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_cannot_decode_marks_is_sent_none() {
+    let network = LocalTransport::new();
+    let [first, second, third] = three(&network).await;
+    let id = third.store.id();
+    let dir = third.close().await;
+    let open = || Engine::open(&dir.path().join("db"), &engine_options()).ok();
+    let fence = Fence::open(&wait_for("the directory is free", open).await, false).unwrap();
+    fence.trust();
+    let given = |config: &mut Config| config.fence = Some(Arc::clone(&fence));
+    let third = Node::open(dir, id, network.for_store(id), given).await;
+    let endpoint: Arc<dyn Endpoint> = Arc::new(WithoutMarks(third.store.endpoint()));
+    network.join(id, &endpoint);
+    assert_eq!(first.add(0, 1).await, 2);
+    assert_same(&first, &third).await;
     for node in [first, second, third] {
         node.close().await;
     }

@@ -42,10 +42,23 @@ pub(crate) struct Greeting {
 impl Fence {
     /// The greeting for a store.
     pub(crate) fn greeting(&self, store: u64) -> Greeting {
-        // An unchecked copy must leave no mark against its original.
-        let sequence = if self.is_copy { self.sequence() } else { self.sequence.get() };
+        let sequence = self.shown_mark().sequence;
         let seen = self.witnessed.lock().get(&store).and_then(|run| run.mark());
         Greeting { lineage: self.introduction(), sequence, seen, is_return: false }
+    }
+
+    /// The mark that this store shows to others.
+    pub(crate) fn shown_mark(&self) -> Mark {
+        // An unchecked copy must leave no mark against its original.
+        let sequence = if self.is_copy { self.sequence() } else { self.sequence.get() };
+        self.own.mark(sequence)
+    }
+
+    /// Records a mark that a store has sent. Returns false if no greeting has admitted its run.
+    pub(crate) fn advance(&self, store: u64, mark: Mark) -> bool {
+        let witnessed = self.witnessed.lock();
+        let known = witnessed.get(&store).filter(|known| known.run.is_same_run(&mark));
+        known.inspect(|known| known.advance(mark.sequence)).is_some()
     }
 
     /// Checks the directory of this store, whose id is `own`, against the greeting of another.
