@@ -32,6 +32,11 @@ const RECLAIM: &str = "neokv_engine::*reclaim::*Engine>::reclaim";
 /// Functions that make no system call without valgrind, which hides the vDSO.
 const VDSO: [&str; 3] = ["clock_gettime", "gettimeofday", "getcpu"];
 
+/// Whether the thread with this name is one of [`BY_THE_CLOCK`].
+pub(super) fn works_by_the_clock(thread: &str) -> bool {
+    BY_THE_CLOCK.iter().any(|prefix| thread.starts_with(prefix))
+}
+
 /// What some threads have done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
@@ -106,7 +111,7 @@ impl Callgrind {
             for (number, name) in self.threads(*pid)? {
                 let path = self.0.path().join(format!("{pid}.1-{number:02}"));
                 // A thread that has started since the dump has no profile.
-                if BY_THE_CLOCK.iter().any(|it| name.starts_with(it)) || !path.exists() {
+                if works_by_the_clock(&name) || !path.exists() {
                     continue;
                 }
                 if let Some(keep) = keep {

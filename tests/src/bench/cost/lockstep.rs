@@ -4,6 +4,7 @@ use std::io;
 use std::process::Command;
 
 use super::Workload;
+use super::callgrind::works_by_the_clock;
 use super::subject::{Subject, disable_slow_log};
 use crate::bench::collections::{LIMIT, LIMITER};
 use crate::client::Connection;
@@ -25,6 +26,20 @@ fn pin(options: &[&str], id: &str) -> io::Result<()> {
     run(Command::new("taskset").args(options).args(["--cpu-list", "--pid", core, id]))?;
     if may_use_fifo() {
         run(Command::new("chrt").args(options).args(["--fifo", "--pid", "1", id]))?;
+    }
+    Ok(())
+}
+
+/// Lets every other thread of a store interrupt those that work by the clock. Under valgrind a
+/// flush takes seconds, and would keep the core for longer than followers wait for their leader.
+fn demote_background_threads(pid: u32) -> io::Result<()> {
+    for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+        let thread = thread?;
+        // A thread that has ended since the listing has no name.
+        let name = std::fs::read_to_string(thread.path().join("comm")).unwrap_or_default();
+        if works_by_the_clock(&name) {
+            run(Command::new("chrt").args(["--other", "--pid", "0"]).arg(thread.file_name()))?;
+        }
     }
     Ok(())
 }
@@ -79,6 +94,9 @@ impl Clients {
             disable_slow_log(server)?;
         }
         subject.pids()?.iter().try_for_each(|pid| pin(&["--all-tasks"], &pid.to_string()))?;
+        if let Subject::Cluster(..) = subject {
+            subject.pids()?.into_iter().try_for_each(demote_background_threads)?;
+        }
         Ok(Clients { workload: *workload, clients })
     }
 

@@ -1,5 +1,6 @@
 //! The servers whose costs are counted.
 
+use std::cell::Cell;
 use std::ffi::OsString;
 use std::io;
 use std::time::Duration;
@@ -23,6 +24,16 @@ pub(super) fn disable_slow_log(server: &Server) -> io::Result<()> {
         return Err(io::Error::other(format!("failed to disable the slow log: {reply:?}")));
     }
     Ok(())
+}
+
+/// The store that takes writes of this key, as soon as there is one.
+fn leader_of(cluster: &Cluster, key: &str) -> io::Result<usize> {
+    let store = Cell::new(0);
+    cluster.wait_until("a store leads the key's Region", || {
+        store.set((store.get() + 1) % cluster.stores());
+        Ok(!cluster.server(store.get())?.connect()?.call(&["DEL", key])?.is_error())
+    })?;
+    Ok(store.get())
 }
 
 /// Which servers.
@@ -64,13 +75,18 @@ impl Subject {
         // A cluster's settings need its meta servers.
         (0..cluster.stores()).try_for_each(|store| disable_slow_log(cluster.server(store)?))?;
         cluster.wait_until_at_rest(Duration::from_secs(3))?;
-        let mut leaders = Vec::new();
+        let mut prefixes = Vec::new();
         for store in 0..cluster.stores() {
             for slots in cluster.led_by(store)? {
-                leaders.push((store, format!("{{{}}}", key_in(slots)?)));
+                prefixes.push(format!("{{{}}}", key_in(slots)?));
             }
         }
         cluster.running_metas().into_iter().try_for_each(|meta| cluster.kill_meta(meta))?;
+        // The scheduler may have moved a leader just before its end.
+        let mut leaders = Vec::new();
+        for prefix in prefixes {
+            leaders.push((leader_of(&cluster, &prefix)?, prefix));
+        }
         Ok(Subject::Cluster(Box::new(cluster), leaders))
     }
 
