@@ -32,6 +32,16 @@ pub const EVICTION_BUGS: &[Bug] = &[
         seeds: (24, "headroom"),
         edits: &[[COUNTING, "weigh(new_length) - weigh(old_length)", "weigh(None)"]],
     },
+    // Not a bug of eviction, but this workload has the large values that stay in the log.
+    Bug {
+        name: "eviction: only the last deferred command is loaded",
+        seeds: (12, ""),
+        edits: &[[
+            "raftstore/src/log/deferred.rs",
+            "entries.iter().position(is_deferred)",
+            "entries.iter().rposition(is_deferred)",
+        ]],
+    },
     Bug {
         name: "eviction: a slot keeps the bytes of a key",
         seeds: (12, ""),
