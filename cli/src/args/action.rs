@@ -143,7 +143,7 @@ Examples:
 
     /// Find the hot keys, busiest clients and slow commands of all stores
     ///
-    /// It asks the Redis ports, and covers the default namespace, not those of tenants.
+    /// It asks the Redis ports, and covers the default namespace, or a token's tenant.
     #[command(subcommand, help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl --meta 10.0.0.1:8010 top keys
