@@ -53,9 +53,8 @@ impl Engine {
     /// Updates [`Debt::compaction_percent`] and the compaction options that depend on the files,
     /// and returns the former. Takes RocksDB's mutex.
     pub(crate) fn update_compaction_debt(&self) -> u64 {
-        let misses = self.0.rows.stats().misses;
         let mut metadata = self.0.health.level0.lock();
-        if let Err(error) = self.fit_level0(&mut metadata, misses) {
+        if let Err(error) = self.fit_level0(&mut metadata) {
             tracing::warn!(%error, "failed to change the compaction options");
         }
         let of_family = |family| {
@@ -74,30 +73,22 @@ impl Engine {
         debt
     }
 
-    /// Measures level 0 of `metadata`, and fits RocksDB's options to it.
-    fn fit_level0(&self, shape: &mut Level0, misses: u64) -> Result<()> {
-        let family = Family::Metadata;
-        let dirty_limit = self.options().dirty_bytes as u64;
-        let before = *shape;
-        shape.count_misses(misses);
+    /// Measures level 0 of `metadata` if its files have changed, and fits RocksDB's options to it.
+    fn fit_level0(&self, shape: &mut Level0) -> Result<()> {
+        let (family, dirty_limit) = (Family::Metadata, self.options().dirty_bytes as u64);
         let version = self.property(family, properties::CURRENT_SUPER_VERSION_NUMBER);
-        // Listing the files of a large store is slow, so it waits for a change.
-        if version != shape.version {
-            let files = self.sst_files()?;
-            let level =
-                |level| files.iter().filter(move |it| it.family == family && it.level == level);
-            let bytes = |number| level(number).map(|it| it.bytes).sum::<u64>();
-            let next_bytes = (1..=6).map(bytes).find(|bytes| *bytes > 0).unwrap_or(0);
-            shape.version = version;
-            shape.is_large = bytes(6) >= LARGE_STORE * dirty_limit;
-            shape.files = level(0).count() as u64;
-            shape.depth = level0::depth(level(0).map(|it| (&*it.first, &*it.last)));
-            shape.compaction_bytes = bytes(0) + next_bytes;
+        if version == shape.version {
+            return Ok(());
         }
-        if shape.depth < before.depth {
-            shape.probes = 0;
-        }
-        if shape.trigger() == before.trigger() {
+        let files = self.sst_files()?;
+        let level = |level| files.iter().filter(move |it| it.family == family && it.level == level);
+        let measured = Level0 {
+            version,
+            is_large: level(6).map(|it| it.bytes).sum::<u64>() >= LARGE_STORE * dirty_limit,
+            files: level(0).count() as u64,
+            depth: level0::depth(level(0).map(|it| (&*it.first, &*it.last))),
+        };
+        if std::mem::replace(shape, measured).trigger() == shape.trigger() {
             return Ok(());
         }
         // RocksDB also compacts level 0 once it has this many bytes.
@@ -170,37 +161,6 @@ mod tests {
         assert_eq!(files_after(&engine, 20, &SLOTS, 4), 20);
         resize(&engine, 4);
         assert_eq!(files_after(&engine, 20, &SLOTS, 300 << 10), 4);
-    }
-
-    #[test]
-    fn level_0_is_compacted_once_reads_have_paid_for_that() {
-        let dir = tempfile::tempdir().unwrap();
-        let open = || Engine::open(dir.path(), &Options::default()).unwrap();
-        let engine = open();
-        for file in 0..5 {
-            let mut batch = engine.batch();
-            for key in (file..10_000_u16).step_by(5) {
-                batch.put(Family::Metadata, key.to_be_bytes(), fastrand::u128(..).to_be_bytes());
-            }
-            engine.write_behind(vec![batch]).unwrap();
-            engine.flush().unwrap();
-        }
-        drop(engine);
-
-        let engine = open();
-        let files_after_reading = |keys: std::ops::Range<u16>| {
-            engine.update_compaction_debt();
-            for key in keys {
-                assert!(engine.get(Family::Metadata, &key.to_be_bytes()).unwrap().is_some());
-            }
-            engine.update_compaction_debt();
-            engine.wait_for_background_work().unwrap();
-            engine.level0_files(Family::Metadata)
-        };
-        assert_eq!(files_after_reading(0..50), 5);
-        assert_eq!(files_after_reading(50..5000), 0);
-        engine.update_compaction_debt();
-        assert_eq!(files_after(&engine, 10, &SLOTS, 4), 10, "writers have their depth again");
     }
 
     #[test]

@@ -17,9 +17,6 @@
 //!
 //! RocksDB compacts the oldest file and all that overlap it. So a file that is not cut joins the
 //! partitions for one compaction, which is then as large as without them.
-//!
-//! That depth suits writers. Readers have level 0 compacted sooner: once their look-ups in its
-//! files have cost as much as the compaction will. So a few reads never cause one.
 
 use neokv_encoding::slot::SLOTS;
 
@@ -28,12 +25,6 @@ pub(crate) const PARTITIONS: u16 = 4;
 
 /// The depth at which a small store compacts. With more, old versions would outweigh its data.
 pub(crate) const SMALL_DEPTH: u8 = 16;
-
-/// A look-up in one file takes about as long as the compaction of this many bytes.
-const BYTES_PER_PROBE: u64 = 128;
-
-/// Below this depth, readers gain too little from a compaction.
-const MIN_READ_DEPTH: u64 = 4;
 
 /// The partition of a row.
 pub(crate) fn partition(key: &[u8]) -> u16 {
@@ -57,28 +48,9 @@ pub(crate) struct Level0 {
     pub(crate) is_large: bool,
     pub(crate) files: u64,
     pub(crate) depth: u64,
-    /// What its compaction would read: its own bytes, and those of the next level.
-    pub(crate) compaction_bytes: u64,
-    /// The row cache's misses as of the last measurement.
-    pub(crate) misses: u64,
-    /// The files that those have looked into since the depth last fell.
-    pub(crate) probes: u64,
 }
 
 impl Level0 {
-    /// Takes the row cache's count of misses.
-    pub(crate) fn count_misses(&mut self, misses: u64) {
-        let new = misses.saturating_sub(self.misses);
-        self.probes = self.probes.saturating_add(new.saturating_mul(self.depth));
-        self.misses = misses;
-    }
-
-    /// Whether look-ups have cost as much as a compaction would.
-    fn delays_readers(&self) -> bool {
-        let cost = self.probes.saturating_mul(BYTES_PER_PROBE);
-        self.depth >= MIN_READ_DEPTH && cost >= self.compaction_bytes
-    }
-
     /// The depth at which it is compacted.
     pub(crate) fn max_depth(&self) -> u64 {
         u64::from(SMALL_DEPTH) * if self.is_large { 2 } else { 1 }
@@ -86,9 +58,7 @@ impl Level0 {
 
     /// The number of files at which RocksDB should compact it.
     pub(crate) fn trigger(&self) -> u64 {
-        if self.delays_readers() {
-            1
-        } else if !self.is_large {
+        if !self.is_large {
             self.max_depth()
         } else if self.depth < self.max_depth() {
             // A constant, because each change of an option writes a file.
